@@ -1,4 +1,4 @@
-//! Runs scenarios: selects them, gives each an environment, and carries out their steps.
+//! Runs scenarios: selects them, gives each an environment, and runs their steps.
 
 pub(crate) mod case;
 pub(crate) mod monitoring;

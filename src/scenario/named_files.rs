@@ -1,4 +1,7 @@
-//! Finds the files of the repository that the steps of a system name.
+//! Finds the files and folders of the repository that the steps of a system refer to.
+//!
+//! A step can name a path in a file parameter, after `$REPOSITORY_ROOT` in a script, or as a word
+//! of a command.
 
 use crate::{
     config_file::Config,
@@ -12,105 +15,116 @@ use std::{
 };
 
 impl Config {
-    /// They may not exist. Only a system of the config file has any, and a run reports its broken
-    /// features.
+    /// Returns the files that the steps of a system refer to. They may not exist.
     pub(crate) fn named_files(&self, system: &str) -> Vec<PathBuf> {
-        self.named_paths(system, of_step)
+        self.named_paths(system, files_of_step)
     }
 
-    /// A step may read any file in them.
+    /// Returns the folders that the steps of a system refer to. A step may read any file in them.
     pub(crate) fn named_folders(&self, system: &str) -> BTreeSet<PathBuf> {
         self.named_paths(system, folders_of_step).into_iter().collect()
     }
 
-    fn named_paths(&self, system: &str, of_step: fn(&Step, &Path) -> Vec<PathBuf>) -> Vec<PathBuf> {
+    /// Collects the paths of every step. Empty unless the config file defines the system.
+    fn named_paths(
+        &self,
+        system: &str,
+        paths_of_step: fn(&Step, &Path) -> Vec<PathBuf>,
+    ) -> Vec<PathBuf> {
         let Some(system) = self.systems.own.get(system) else { return Vec::new() };
+
+        // Broken features are ignored here, because a run reports them.
         let (documents, _) = Document::read_all_with_remarks(&system.features, &self.root_of_paths)
             .unwrap_or_default();
+
         let root = self.root();
-        let scenarios = documents
+        documents
             .iter()
             .flat_map(|document| &document.guarantees)
-            .flat_map(|guarantee| &guarantee.scenarios);
-        scenarios
+            .flat_map(|guarantee| &guarantee.scenarios)
             .flat_map(|scenario| &scenario.steps)
-            .flat_map(|step| of_step(step, &root))
+            .flat_map(|step| paths_of_step(step, &root))
             .collect()
     }
 }
 
-fn of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
+fn files_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> =
         files_read_by(step).into_iter().map(|name| root.join(name)).collect();
-    files.extend(
-        step.docstring
-            .iter()
-            .chain([&step.value])
-            .flat_map(|text| paths_from_root(text))
-            .map(|path| root.join(path)),
-    );
-    // A team's step in Rust declares nothing. Like a command, it may read any file that it names.
+    files.extend(root_relative_paths(step).map(|path| root.join(path)));
+
+    // A custom step in Rust does not declare its files. Like a command, it may read any file that
+    // its text names.
     let command = if has_function(step) {
         Property::RunsLocalCommand.first_argument(step)
     } else {
         Some(step.value.as_str())
     };
-    files.extend(
-        command
-            .into_iter()
-            .flat_map(paths_of_command)
-            .map(|path| root.join(path))
-            .filter(|path| path.is_file()),
-    );
+    if let Some(command) = command {
+        let candidates = paths_of_command(command).into_iter().map(|path| root.join(path));
+        files.extend(candidates.filter(|path| path.is_file()));
+    }
     files
 }
 
-/// The folders that it names, by themselves or in a pattern.
+/// Returns the existing folders that a step names, directly or as the start of a glob pattern.
 fn folders_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = step
-        .docstring
+    let mut paths: Vec<PathBuf> = root_relative_paths(step).map(PathBuf::from).collect();
+
+    let is_custom_step = !has_function(step);
+    if is_custom_step {
+        let quoted_arguments = step.value.split('"').skip(1).step_by(2);
+        paths.extend(quoted_arguments.flat_map(paths_of_command));
+    }
+    if let Some(command) = Property::RunsLocalCommand.first_argument(step) {
+        paths.extend(paths_of_command(command));
+    }
+
+    paths
         .iter()
-        .chain([&step.value])
-        .flat_map(|text| paths_from_root(text))
-        .map(PathBuf::from)
-        .collect();
-    let quoted = step.value.split('"').skip(1).step_by(2).filter(|_| !has_function(step));
-    paths.extend(
-        quoted.chain(Property::RunsLocalCommand.first_argument(step)).flat_map(paths_of_command),
-    );
-    let folders = paths.iter().map(|path| root.join(before_wildcard(path)));
-    folders.filter(|folder| folder != root && folder.is_dir()).collect()
+        .map(|path| root.join(before_wildcard(path)))
+        .filter(|folder| folder != root && folder.is_dir())
+        .collect()
 }
 
+/// Returns the components of a glob pattern before the first one with a wildcard.
 fn before_wildcard(pattern: &Path) -> PathBuf {
     pattern.iter().take_while(|part| !part.to_string_lossy().contains(['*', '?', '['])).collect()
 }
 
-/// What may be a path in a command. Each begins behind its last `..`, `.` or variable.
+/// Returns every part of a shell command that could be a path.
 pub(crate) fn paths_of_command(command: &str) -> BTreeSet<PathBuf> {
-    let quoted = command.split(['"', '\'', '\\']);
-    let words = quoted.clone().flat_map(|text| {
-        text.split(|letter: char| letter.is_whitespace() || ":=,;|&<>()`@".contains(letter))
-    });
-    let path = |word: &str| -> PathBuf {
-        let parts: Vec<&str> = word
-            .trim_end_matches('/')
-            .rsplit('/')
-            .take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$'))
-            .collect();
-        parts.into_iter().rev().collect()
-    };
-    quoted.chain(words).map(path).filter(|path| path.file_name().is_some()).collect()
+    let is_separator = |letter: char| letter.is_whitespace() || ":=,;|&<>()`@".contains(letter);
+
+    // The text between two quotes may be one path with spaces, or several words.
+    let segments = command.split(['"', '\'', '\\']);
+    let words = segments.clone().flat_map(|segment| segment.split(is_separator));
+
+    segments.chain(words).map(literal_suffix).filter(|path| path.file_name().is_some()).collect()
 }
 
+/// Returns the part of a path after its last `..`, `.` or variable: `a/b` for `$PWD/../a/b`.
+fn literal_suffix(path: &str) -> PathBuf {
+    let parts_from_end: Vec<&str> = path
+        .trim_end_matches('/')
+        .rsplit('/')
+        .take_while(|part| !matches!(*part, "" | "." | "..") && !part.contains('$'))
+        .collect();
+    parts_from_end.into_iter().rev().collect()
+}
+
+/// Returns the paths after `$REPOSITORY_ROOT/` in the doc string and the text of a step.
+fn root_relative_paths(step: &Step) -> impl Iterator<Item = &str> {
+    step.docstring.iter().chain([&step.value]).flat_map(|text| paths_from_root(text))
+}
+
+/// Returns the paths after `$REPOSITORY_ROOT/` in shell code, however the variable is quoted.
 fn paths_from_root(text: &str) -> impl Iterator<Item = &str> {
-    let of_shell = text
-        .split("REPOSITORY_ROOT")
+    let ends_path = |letter: char| letter.is_whitespace() || "\"';|&)<>".contains(letter);
+    text.split("REPOSITORY_ROOT")
         .skip(1)
-        .filter_map(|rest| rest.trim_start_matches(['}', '"']).strip_prefix('/'));
-    of_shell.filter_map(|rest| {
-        rest.split(|letter: char| letter.is_whitespace() || "\"';|&)<>".contains(letter)).next()
-    })
+        .filter_map(|rest| rest.trim_start_matches(['}', '"']).strip_prefix('/'))
+        .filter_map(move |rest| rest.split(ends_path).next())
 }
 
 #[cfg(test)]
@@ -128,7 +142,7 @@ mod tests {
     ) {
         let case = crate::scenario::case::Case::sample("a", &[]).with_steps(&[step]);
         assert_eq!(
-            of_step(&case.scenario.steps[0], Path::new("")),
+            files_of_step(&case.scenario.steps[0], Path::new("")),
             Vec::from_iter(is_named.then(|| PathBuf::from("Cargo.toml")))
         );
     }

@@ -1,4 +1,4 @@
-//! Why a command could not do its work, with the exit code that this makes.
+//! The error of a command that could not do its work, with its exit code.
 
 use crate::verdicts::Exit;
 
@@ -10,7 +10,7 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    /// The user asked for something that there is not; the message says what there is.
+    /// A usage error, such as an unknown name. The message should list the valid choices.
     pub(crate) fn usage(message: impl std::fmt::Display) -> Self {
         Self { exit: Exit::Usage, error: anyhow::anyhow!("{message}") }
     }
@@ -27,11 +27,12 @@ impl Problem {
         format!("error: {}", self.causes())
     }
 
-    /// The message and every cause, one a line.
+    /// Returns the message followed by its causes, each on its own line.
     pub(crate) fn causes(&self) -> String {
         let mut text = self.error.to_string();
         for cause in self.error.chain().skip(1) {
-            text.push_str(&format!("\n  because: {}", cause.to_string().replace('\n', "\n    ")));
+            let indented = cause.to_string().replace('\n', "\n    ");
+            text.push_str(&format!("\n  because: {indented}"));
         }
         text
     }

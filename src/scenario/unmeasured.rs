@@ -1,25 +1,27 @@
-//! Decides whether a run has measured what it was asked to measure. If not, it must not pass.
+//! Detects a run that did not measure what the user asked for. Such a run must not pass.
+//!
+//! For example, `--max-outage` proves nothing if no event ran.
 
 use super::{case::Case, selection::Subjects};
 use crate::verdicts::{Verdict, survival::Event};
 
-/// What a run was asked for, beside its scenarios.
+/// The options of a run that require something to be measured, beyond its scenarios.
 #[derive(Default)]
 pub(crate) struct Asked<'a> {
     /// A flag that sets a limit for events, such as `--max-outage`.
     pub(crate) limit: Option<&'static str>,
-    /// The upgrade from older manifests is among the events.
+    /// Whether the upgrade from older manifests is among the events.
     pub(crate) upgrade: bool,
     pub(crate) applications: Applications<'a>,
-    /// Flags have left out guarantees or events.
+    /// Whether flags have left out guarantees or events.
     pub(crate) is_narrowed: bool,
-    /// The filter of a test program has left out events.
+    /// Whether the filter of a test program has left out events.
     pub(crate) has_skipped_events: bool,
-    /// Why other shards may split the cases differently.
+    /// The reason why other shards may split the cases differently, if there is one.
     pub(crate) doubt_about_shards: Option<&'a str>,
 }
 
-/// The applications that were to run. An empty list means all.
+/// The applications that the user asked to run, and where they were named. An empty list means all.
 #[derive(Clone, Copy, Default)]
 pub(crate) enum Applications<'a> {
     #[default]
@@ -29,44 +31,53 @@ pub(crate) enum Applications<'a> {
 }
 
 impl Asked<'_> {
-    /// The first reason why something was not measured. `cases` are those of all shards: one is
-    /// enough to try a thing.
+    /// Returns the first reason why something was not measured, or `None` if everything was.
+    ///
+    /// `cases` are the cases of all shards: it is enough that one shard measures a thing.
     pub(crate) async fn why_unmeasured(
         &self,
         subjects: &Subjects,
         cases: &[Case],
         verdict: &Verdict,
     ) -> Option<String> {
-        // The filter may have left out all that a limit applies to.
+        // The filter may have left out every event that a limit applies to.
         if self.has_skipped_events {
             return None;
         }
         if !subjects.without_redis.is_empty() {
             return Some(subjects.without_redis.join("; "));
         }
-        if let Some(flag) = self.limit.filter(|_| !has_events(verdict)) {
+
+        if let Some(flag) = self.limit
+            && !has_events(verdict)
+        {
             return Some(format!(
                 "{flag}: nothing was measured; it applies to the events of `verify PATH`"
             ));
         }
-        if self.upgrade && !cases.iter().flat_map(Case::injected).any(Event::changes_manifests) {
+
+        if self.upgrade && !has_upgrade(cases) {
             return Some("--from: no upgrade was tried; it needs a Redis in both paths".into());
         }
-        if let Some(names) = self.due_applications(cases)
+
+        if let Some(names) = self.required_applications(cases)
             && let Some(reason) = why_not_started(names, subjects, cases).await
         {
             return Some(format!("--run-applications: {reason}"));
         }
+
         self.doubt_about_shards.map(str::to_owned)
     }
 
-    fn due_applications(&self, cases: &[Case]) -> Option<&[String]> {
+    /// Returns the applications that must have run, or `None` if this run needs none.
+    fn required_applications(&self, cases: &[Case]) -> Option<&[String]> {
         match self.applications {
             Applications::None => None,
             Applications::OfFlag(names) => Some(names),
-            // The config file also holds for runs of other events, and of systems.
+            // The config file also applies to runs of other events, and of systems.
             Applications::OfConfigFile(names) => {
-                (!self.is_narrowed && cases.iter().any(Case::is_generic)).then_some(names)
+                let is_full_generic_run = !self.is_narrowed && cases.iter().any(Case::is_generic);
+                is_full_generic_run.then_some(names)
             }
         }
     }
@@ -78,23 +89,31 @@ fn has_events(verdict: &Verdict) -> bool {
         || verdict.shard.as_ref().is_some_and(|shard| !shard.elsewhere.is_empty())
 }
 
+fn has_upgrade(cases: &[Case]) -> bool {
+    cases.iter().flat_map(Case::injected).any(Event::changes_manifests)
+}
+
+/// Returns why the named applications are not started, or `None` if they are.
 async fn why_not_started(names: &[String], subjects: &Subjects, cases: &[Case]) -> Option<String> {
-    let mut unknown = names.to_vec();
+    let mut unknown_names = names.to_vec();
     let mut has_workers = false;
     for subject in &subjects.all {
         let workers = subject.workers().await;
-        unknown.retain(|name| !workers.starts(name));
+        unknown_names.retain(|name| !workers.starts(name));
         has_workers |= !workers.is_empty();
     }
-    match unknown.first() {
-        Some(name) => Some(format!("the manifests have no application {name}")),
-        None if cases.iter().any(Case::runs_applications) => None,
-        None if has_workers => Some(
-            "it applies to pod-deleted, container-killed, failover and node-lost of a path".into(),
-        ),
-        None => Some(
-            "no workload has the address of a Redis; name one, such as --run-applications=worker"
-                .into(),
-        ),
+
+    if let Some(name) = unknown_names.first() {
+        return Some(format!("the manifests have no application {name}"));
     }
+    if cases.iter().any(Case::runs_applications) {
+        return None;
+    }
+
+    let reason = if has_workers {
+        "it applies to pod-deleted, container-killed, failover and node-lost of a path"
+    } else {
+        "no workload has the address of a Redis; name one, such as --run-applications=worker"
+    };
+    Some(reason.into())
 }

@@ -1,5 +1,7 @@
-//! How much of a cluster a case may need, judged by its steps and its manifests. In doubt it needs
-//! all.
+//! Decides from its steps and manifests whether a case needs a full-size cluster.
+//!
+//! A case is *small* if it fits on [`FEW_WORKERS`] nodes. Once only small cases are left, a run can
+//! do without the other nodes. In doubt, a case needs all nodes.
 
 use super::{Case, sharing::PODS_OF_AN_EVENT};
 use crate::{
@@ -10,15 +12,16 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
 
-/// So many Redis and Sentinel pods fit on few nodes at once, if each has the largest requests of a
-/// small deployment.
+/// The number of Redis and Sentinel pods that fit on a small cluster at once, if each requests the
+/// most that a small deployment may.
 const PODS_ON_FEW_NODES: usize = 8;
-/// What a small deployment may request for each of its Redis and Sentinel pods: millicores, and
-/// bytes.
-const SMALL_REQUESTS: [u64; 2] = [450, 3 << 29];
+/// The most CPU that a small deployment may request per Redis or Sentinel pod.
+const MAX_MILLICORES_PER_POD: u64 = 450;
+/// The most memory that a small deployment may request per Redis or Sentinel pod: 1.5 GiB.
+const MAX_BYTES_PER_POD: u64 = 3 << 29;
 
 impl Case {
-    /// Whether it only reads the manifests.
+    /// Whether the scenario only reads the manifests.
     pub(crate) fn reads_only_files(&self) -> bool {
         self.scenario
             .steps
@@ -30,106 +33,124 @@ impl Case {
     fn asks_for_nodes(&self) -> bool {
         let steps = &self.scenario.steps;
         let hits_a_node = self.injected_at_least_in_part().any(|event| event.traits().hits_node);
-        // Built-in features state the nodes that they need for more pods. A team is not asked to.
+        // Built-in features state how many nodes they need for more pods. Custom ones need not.
         let may_grow = steps.have(Property::MayAddPods) && !self.is_built_in();
         steps.have(Property::NeedsNodes) || hits_a_node || may_grow
     }
 
-    /// Whether it has the same room on few nodes as on all, also beside other small cases.
+    /// Whether the case runs as well on a small cluster as on a full one, even beside other small
+    /// cases.
     pub(super) async fn is_small(&self) -> bool {
-        if self.asks_for_nodes() {
+        if self.asks_for_nodes() || self.mutant.is_some() {
             return false;
         }
-        if self.mutant.is_some()
-            || self.subject.old().await.is_some()
-            || self.subject.redis().await.is_empty()
-        {
+        if self.subject.old().await.is_some() || self.subject.redis().await.is_empty() {
             return false;
         }
-        let set = if self.tests_one_redis() && !self.runs_applications() {
+
+        let deployed = if self.tests_one_redis() && !self.runs_applications() {
             self.subject.needed().await.map(|(set, _)| set)
         } else {
             self.subject.manifests().await
         };
         let pods = self.subject.weight().await;
-        pods <= FEW_WORKERS && set.is_ok_and(|set| fits_few_nodes(&set, pods as u64))
+        pods <= FEW_WORKERS && deployed.is_ok_and(|set| fits_few_nodes(&set, pods as u64))
     }
 }
 
-/// `servers` is the number of its Redis and Sentinel pods.
+/// Whether the set fits on a small cluster. `servers` is the number of its Redis and Sentinel pods.
 fn fits_few_nodes(set: &ManifestSet, servers: u64) -> bool {
-    let (mut apart, mut requests) = (0_u64, [0_u64; 2]);
+    let mut spread_pods = 0_u64;
+    let mut total_millicores = 0_u64;
+    let mut total_bytes = 0_u64;
+
     for workload in set.workloads() {
-        // A DaemonSet has as many pods as there are nodes, and a port of a node keeps the pods of
-        // other scenarios away too.
-        let Some(pods) = workload.replicas().filter(|_| !takes_a_host_port(workload)) else {
+        // A DaemonSet has as many pods as there are nodes.
+        let Some(replicas) = workload.replicas() else { return false };
+        // A host port also keeps the pods of other scenarios off the node.
+        if uses_host_port(workload) {
             return false;
-        };
-        if has(workload, "affinity/podAntiAffinity") || has(workload, "topologySpreadConstraints") {
-            // A rolling update starts the new pod first.
-            apart = apart
-                .saturating_add(pods)
-                .saturating_add((workload.object.kind() == "Deployment").into());
         }
+
+        if spreads_over_nodes(workload) {
+            // A rolling update starts the new pod first.
+            let surge = u64::from(workload.object.kind() == "Deployment");
+            spread_pods = spread_pods.saturating_add(replicas).saturating_add(surge);
+        }
+
         for container in workload.containers() {
-            let own = [request(&container, "cpu").millis(), request(&container, "memory").units()];
-            requests =
-                [0, 1].map(|index| requests[index].saturating_add(own[index].saturating_mul(pods)));
+            let millicores = effective_request(&container, "cpu").millis();
+            let bytes = effective_request(&container, "memory").units();
+            total_millicores = total_millicores.saturating_add(millicores.saturating_mul(replicas));
+            total_bytes = total_bytes.saturating_add(bytes.saturating_mul(replicas));
         }
     }
-    apart <= FEW_WORKERS as u64
-        && requests.iter().zip(SMALL_REQUESTS).all(|(sum, most)| *sum <= most * servers)
+
+    spread_pods <= FEW_WORKERS as u64
+        && total_millicores <= MAX_MILLICORES_PER_POD * servers
+        && total_bytes <= MAX_BYTES_PER_POD * servers
 }
 
-fn has(workload: Workload<'_>, field: &str) -> bool {
-    workload
-        .object
-        .at(&format!("{}/{field}", workload.pod_spec()))
-        .is_some_and(|value| value != false)
+fn spreads_over_nodes(workload: Workload<'_>) -> bool {
+    has_pod_field(workload, "affinity/podAntiAffinity")
+        || has_pod_field(workload, "topologySpreadConstraints")
 }
 
-fn takes_a_host_port(workload: Workload<'_>) -> bool {
+fn uses_host_port(workload: Workload<'_>) -> bool {
     let mut ports = workload.containers().flat_map(|container| container.items("ports"));
-    has(workload, "hostNetwork") || ports.any(|(_, port)| port.get("hostPort").is_some())
+    has_pod_field(workload, "hostNetwork") || ports.any(|(_, port)| port.get("hostPort").is_some())
 }
 
-/// Without a request, the limit is one.
-fn request(container: &Container<'_>, resource: &str) -> Quantity {
-    let stated = ["requests", "limits"]
+/// Whether the pod spec sets this field to anything but `false`.
+fn has_pod_field(workload: Workload<'_>, field: &str) -> bool {
+    let pointer = format!("{}/{field}", workload.pod_spec());
+    workload.object.at(&pointer).is_some_and(|value| value != false)
+}
+
+/// Returns the container's request for a resource. As in Kubernetes, it defaults to the limit.
+fn effective_request(container: &Container<'_>, resource: &str) -> Quantity {
+    ["requests", "limits"]
         .into_iter()
-        .find_map(|kind| Quantity::of(&container.json["resources"][kind][resource]).ok());
-    stated.unwrap_or_default()
+        .find_map(|kind| Quantity::of(&container.json["resources"][kind][resource]).ok())
+        .unwrap_or_default()
 }
 
-/// Which cases of a run still need all nodes.
+/// Tracks whether the unfinished cases of a run still need all nodes.
 pub(crate) struct Demand {
-    large: BTreeSet<usize>,
-    /// Too many small cases may run at once.
+    /// The indices of the unfinished cases that are not small.
+    large_cases: BTreeSet<usize>,
+    /// Whether more pods may run at once than fit on a small cluster.
     is_crowded: bool,
 }
 
 impl Demand {
-    /// `jobs` is the number of Redis and Sentinel pods at which no further case begins.
+    /// `jobs` is the number of running Redis and Sentinel pods at which no further case begins.
     pub(crate) async fn of(cases: &[Case], jobs: usize) -> Self {
-        let most =
-            jobs * if cases.iter().any(Case::tests_one_redis) { PODS_OF_AN_EVENT } else { 1 };
-        let (mut large, mut pods) = (BTreeSet::new(), 0);
-        for (index, case) in cases.iter().enumerate().filter(|(_, case)| !case.reads_only_files()) {
-            pods += case.subject.weight().await;
+        let has_events = cases.iter().any(Case::tests_one_redis);
+        let pod_limit = if has_events { jobs * PODS_OF_AN_EVENT } else { jobs };
+
+        let mut large_cases = BTreeSet::new();
+        let mut total_pods: usize = 0;
+        for (index, case) in cases.iter().enumerate() {
+            if case.reads_only_files() {
+                continue;
+            }
+            total_pods += case.subject.weight().await;
             if !case.is_small().await {
-                large.insert(index);
+                large_cases.insert(index);
             }
         }
-        Self { large, is_crowded: pods.min(most) > PODS_ON_FEW_NODES }
+
+        Self { large_cases, is_crowded: total_pods.min(pod_limit) > PODS_ON_FEW_NODES }
     }
 
-    /// The case has its final result.
+    /// Records that the case with this index has its final result.
     pub(crate) fn finish(&mut self, index: usize) {
-        self.large.remove(&index);
+        self.large_cases.remove(&index);
     }
 
     pub(crate) fn fits_few_nodes(&self) -> bool {
-        self.large.is_empty() && !self.is_crowded
+        self.large_cases.is_empty() && !self.is_crowded
     }
 }
 

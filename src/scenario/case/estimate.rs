@@ -1,5 +1,6 @@
-//! Guesses how long a case takes on a cluster, from its tags, its steps and its manifests. It reads
-//! nothing of the machine.
+//! Estimates how long a case takes on a cluster, from its tags, its steps and its manifests.
+//!
+//! The estimate does not depend on the machine.
 
 use super::Case;
 use crate::{
@@ -11,58 +12,74 @@ use crate::{
 use cucumber::gherkin::{Step, StepType};
 use std::time::Duration;
 
-/// Any step.
-const STEP: Duration = Duration::from_secs(2);
-/// A deployment, without its pods.
-const START: Duration = Duration::from_secs(10);
-/// Each Redis and Sentinel pod that starts.
-const POD: Duration = Duration::from_secs(4);
-/// A `When` step or an event, with the recovery from it.
-const ACTION: Duration = Duration::from_secs(5);
-/// What `@long` adds, unless the steps name a longer wait.
-const LONG: Duration = Duration::from_secs(30);
-/// Nodes that stop and come back.
-const NODES: Duration = Duration::from_secs(15);
-/// A step refuses a longer one.
+/// The time for any step.
+const STEP_TIME: Duration = Duration::from_secs(2);
+/// The time to deploy the manifests, not counting their pods.
+const DEPLOY_TIME: Duration = Duration::from_secs(10);
+/// The time to start one Redis or Sentinel pod.
+const POD_START_TIME: Duration = Duration::from_secs(4);
+/// The time for a `When` step or an event, including the recovery from it.
+const ACTION_TIME: Duration = Duration::from_secs(5);
+/// The time that the tag `@long` adds, unless the steps state a longer wait.
+const LONG_WAIT: Duration = Duration::from_secs(30);
+/// The time for nodes to stop and come back.
+const NODE_RESTART_TIME: Duration = Duration::from_secs(15);
+/// The longest wait that a step accepts.
 const LONGEST_WAIT: Duration = Duration::from_hours(24);
 
-/// The time from the first step to the last. A case that shares a deployment does not pay for its
-/// start.
+/// Estimates the time from the first step to the last.
 pub(crate) async fn expected_time(case: &Case) -> Duration {
     let steps = &case.scenario.steps;
-    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    let actions = count(steps.with_roles().filter(|(_, role)| *role == StepType::When).count());
-    let pods = POD * count(case.subject.weight().await);
+    let actions = steps.with_roles().filter(|(_, role)| *role == StepType::When).count();
+    let pods_time = times(POD_START_TIME, case.subject.weight().await);
+
+    // The start of a shared deployment is not counted.
     let deploys = actions > 0 || steps.have(Property::StartsRedis);
-    let start = match case.manner() {
-        Manner::Disturbs => START + pods + NODES,
-        Manner::Changes if deploys => START + pods,
+    let start_time = match case.manner() {
+        Manner::Disturbs => DEPLOY_TIME + pods_time + NODE_RESTART_TIME,
+        Manner::Changes if deploys => DEPLOY_TIME + pods_time,
         _ => Duration::ZERO,
     };
+
+    let steps_time = times(STEP_TIME, steps.len()) + times(ACTION_TIME, actions);
     // A rollout starts each pod again.
-    let rollouts = count(
-        case.injected()
-            .filter(|event| event.traits().replacement == Some(Replacement::ByStrategy))
-            .count(),
-    );
-    let waits: Duration = steps.iter().filter_map(stated_wait).sum();
-    let long = if case.is_tagged("long") { LONG } else { Duration::ZERO };
-    start + STEP * count(steps.len()) + ACTION * actions + pods * rollouts + waits.max(long)
+    let rollouts_time = times(pods_time, case.rollout_count());
+    let minimum_wait = if case.is_tagged("long") { LONG_WAIT } else { Duration::ZERO };
+    let wait_time = case.total_stated_wait().max(minimum_wait);
+
+    start_time + steps_time + rollouts_time + wait_time
+}
+
+fn times(time: Duration, count: usize) -> Duration {
+    time * u32::try_from(count).unwrap_or(u32::MAX)
 }
 
 impl Case {
-    /// Whether it has the tag `@long`, waits as long, or fills Redis.
+    /// Whether the scenario has the tag `@long`, waits as long as that tag implies, or fills Redis.
     pub(crate) fn is_long(&self) -> bool {
-        let waits: Duration = self.scenario.steps.iter().filter_map(stated_wait).sum();
-        self.is_tagged("long") || waits >= LONG || self.injected().any(Event::is_on_request)
+        let wait = self.total_stated_wait();
+        self.is_tagged("long") || wait >= LONG_WAIT || self.injected().any(Event::is_on_request)
+    }
+
+    /// Counts the injected events that replace the pods by the workload's update strategy.
+    pub(super) fn rollout_count(&self) -> usize {
+        self.injected()
+            .filter(|event| event.traits().replacement == Some(Replacement::ByStrategy))
+            .count()
+    }
+
+    fn total_stated_wait(&self) -> Duration {
+        self.scenario.steps.iter().filter_map(stated_wait).sum()
     }
 }
 
-/// The time that a step says it lasts. A limit such as `within 60 seconds` is none.
+/// Returns the duration that a step states for itself. A limit such as `within 60 seconds` does not
+/// count.
 fn stated_wait(step: &Step) -> Option<Duration> {
     // The `{wait}` of a check includes its preposition.
-    let time = Property::Lasts.last_argument(step)?.trim_start_matches(" for ");
-    Some(duration(time).ok()?.min(LONGEST_WAIT))
+    let text = Property::Lasts.last_argument(step)?.trim_start_matches(" for ");
+    let wait = duration(text).ok()?;
+    Some(wait.min(LONGEST_WAIT))
 }
 
 #[cfg(test)]

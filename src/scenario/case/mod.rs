@@ -1,5 +1,7 @@
-//! What is tried and where: a scenario of a system, perhaps under a mutant, and the places where
-//! such cases run; it runs no scenario.
+//! Defines the cases of a run and the environments in which they run; it runs no scenario.
+//!
+//! A [`Case`] is one scenario of one system, perhaps under a mutant. Its [`Subject`] holds the
+//! system's manifests, and a [`Provider`] creates its environment.
 
 mod demand;
 mod estimate;
@@ -39,39 +41,41 @@ pub(crate) const DEPLOYS: &str = "deploys";
 /// The tag of scenarios which guarantee that metrics can be scraped. An exporter that crashes
 /// violates them.
 pub(crate) const METRICS: &str = "metrics";
-/// The tag of scenarios that try a guarantee in a further way. They form an ignored test.
+/// The tag of scenarios that test a guarantee in an additional way. They form an ignored test.
 pub(crate) const VARIANT: &str = "variant";
 
-/// Gives cases the places where they run.
+const MAX_SLUG_LENGTH: usize = 80;
+
+/// Creates the environments in which cases run.
 #[async_trait]
 pub trait Provider: Send + Sync {
-    /// Gets ready whatever all places share; called once, before the first.
+    /// Sets up everything that the environments share. Called once, before the first one starts.
     ///
     /// # Errors
-    /// No case could run.
+    /// Fails if no case could run.
     async fn prepare(&self, _run: &str, _folder: &Path) -> anyhow::Result<()> {
         Ok(())
     }
 
-    /// A fresh, empty place; `alone` where it may disturb all others.
+    /// Creates a fresh, empty environment. `alone` is set if its case may disturb all others.
     ///
     /// # Errors
-    /// [`TargetError`] when there is none to be had.
+    /// [`TargetError`] if no environment can be created.
     async fn start(&self, name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError>;
 
-    /// Whether all places are on one cluster, so that a case that needs it for itself waits for all
-    /// others.
+    /// Whether all environments are on one cluster. If so, a case that needs the cluster for itself
+    /// waits for all others.
     fn is_shared(&self) -> bool {
         false
     }
 
-    /// Whether its cluster is deleted after the run, and may lose the nodes that no case needs.
+    /// Whether the cluster is deleted after the run, and may lose the nodes that no case needs.
     #[doc(hidden)]
     fn can_remove_nodes(&self) -> bool {
         false
     }
 
-    /// Says that no case which is still to run needs more than a few nodes. It may be called before
+    /// Announces that no remaining case needs more than a few nodes. May be called before
     /// [`Self::prepare`].
     #[doc(hidden)]
     fn needs_few_nodes(&self) {}
@@ -80,40 +84,40 @@ pub trait Provider: Send + Sync {
     /// left out.
     ///
     /// # Errors
-    /// It does not start; the error has its log.
+    /// Fails if the operator does not start. The error includes its log.
     async fn install_operator(&self, _objects: &[Object]) -> anyhow::Result<Option<String>> {
         anyhow::bail!("an operator needs a cluster")
     }
 
-    /// The last lines of the operators that the run has installed.
+    /// Returns the last log lines of the operators that the run has installed.
     ///
     /// # Errors
-    /// The cluster does not answer.
+    /// Fails if the cluster does not answer.
     async fn operator_log(&self) -> Result<Option<String>, TargetError> {
         Ok(None)
     }
 
-    /// What anything may take for which no manifest and no document gives a time, such as a start
-    /// beyond its probes.
+    /// Returns the timeout for anything that no manifest or feature gives a time for, such as the
+    /// part of a start that its probes do not cover.
     fn patience(&self) -> Duration {
         Duration::from_mins(1)
     }
 
-    /// What the reader must know of the places as a whole.
+    /// Returns the remarks for the report that concern all environments.
     fn remarks(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// The images for which a program of this machine ran.
+    /// Returns the images that were replaced by a program of this machine.
     #[doc(hidden)]
     fn replacements(&self) -> Vec<Replacement> {
         Vec::new()
     }
 
-    /// Takes back what all places shared; called once, after the last.
+    /// Removes everything that the environments shared. Called once, after the last one has ended.
     ///
     /// # Errors
-    /// Something stays: it is named.
+    /// Fails if something is left behind. The error names it.
     async fn finish(&self) -> anyhow::Result<()> {
         Ok(())
     }
@@ -122,7 +126,7 @@ pub trait Provider: Send + Sync {
 /// One scenario of one system, perhaps under a mutant.
 #[derive(Clone, Debug)]
 pub struct Case {
-    /// What is tried.
+    /// The system under test.
     pub subject: Arc<Subject>,
     /// The feature's name.
     pub feature: String,
@@ -130,18 +134,19 @@ pub struct Case {
     pub guarantee: String,
     /// The guarantee's sentence.
     pub promise: String,
-    /// What is done.
+    /// The scenario to run.
     pub scenario: Arc<Scenario>,
-    /// Which of several Redis of the set a generic feature speaks of.
+    /// The index of the Redis that a generic feature tests, if the manifests have several.
     pub redis: Option<usize>,
-    /// What is changed beforehand.
+    /// The change that is made before the scenario runs.
     pub mutant: Option<&'static Mutant>,
-    /// From 1.
+    /// The number of the repetition, from 1.
     pub repetition: usize,
 }
 
 impl Case {
-    /// Every case of the subjects that `selected` takes, in the order of the features.
+    /// Returns `repeat` cases for each scenario that `selected` accepts, in the order of the
+    /// features. `selected` gets the guarantee's id and the scenario.
     pub fn of(
         subjects: &[Arc<Subject>],
         repeat: usize,
@@ -151,11 +156,10 @@ impl Case {
         for subject in subjects {
             for document in &subject.system.documents {
                 for guarantee in &document.guarantees {
-                    for scenario in guarantee
-                        .scenarios
-                        .iter()
-                        .filter(|scenario| selected(&guarantee.id, scenario))
-                    {
+                    for scenario in &guarantee.scenarios {
+                        if !selected(&guarantee.id, scenario) {
+                            continue;
+                        }
                         cases.extend((1..=repeat).map(|repetition| Self {
                             subject: Arc::clone(subject),
                             feature: document.name.clone(),
@@ -173,53 +177,60 @@ impl Case {
         cases
     }
 
-    /// The same cases without events that Docker Compose does not know, where the set was made from
-    /// its file.
+    /// Drops the cases of Compose files whose event does not exist in Docker Compose.
     pub async fn known_to_compose(cases: Vec<Self>) -> Vec<Self> {
-        let mut known = Vec::new();
+        let mut kept = Vec::new();
         for case in cases {
-            if case.tagged_event().is_none_or(|event| event.in_compose().is_some())
-                || !case.subject.is_of_compose().await
-            {
-                known.push(case);
+            let exists_in_compose =
+                case.tagged_event().is_none_or(|event| event.in_compose().is_some());
+            if exists_in_compose || !case.subject.is_of_compose().await {
+                kept.push(case);
             }
         }
-        known
+        kept
     }
 
-    /// The same cases, those of a generic feature once for each Redis where their set has several;
-    /// the scenario's name then says which.
+    /// Repeats each case of a generic feature for each Redis, if its manifests have several. The
+    /// name of the Redis is appended to the scenario's name.
     ///
-    /// A set that cannot be read keeps its cases: their first step reports why. No name keeps a
-    /// password.
+    /// Cases whose manifests cannot be read are kept: their first step reports why. Passwords are
+    /// removed from all names.
     pub async fn for_each_redis(cases: Vec<Self>) -> Vec<Self> {
-        let mut all = Vec::new();
+        let mut expanded = Vec::new();
         for case in passwords::hide_in_names(cases).await {
-            let names =
+            let redis_names =
                 if case.tests_one_redis() { case.subject.redis().await } else { Vec::new() };
-            if names.len() < 2 {
-                all.push(case);
+            if redis_names.len() < 2 {
+                expanded.push(case);
                 continue;
             }
-            all.extend(names.into_iter().enumerate().map(|(index, name)| {
-                let scenario = Scenario {
-                    name: format!("{} — {name}", case.scenario.name),
-                    ..case.scenario.as_ref().clone()
-                };
-                Self { redis: Some(index), scenario: Arc::new(scenario), ..case.clone() }
-            }));
+            for (index, name) in redis_names.iter().enumerate() {
+                expanded.push(case.copy_for_redis(index, name));
+            }
         }
-        all
+        expanded
     }
 
-    /// Whether the run of its event at another member of its set stands for it. From then on, that
-    /// run answers for both.
+    fn copy_for_redis(&self, index: usize, name: &str) -> Self {
+        let scenario = Scenario {
+            name: format!("{} — {name}", self.scenario.name),
+            ..self.scenario.as_ref().clone()
+        };
+        Self { redis: Some(index), scenario: Arc::new(scenario), ..self.clone() }
+    }
+
+    /// Whether this case can be skipped, because its event runs on another Redis of the same set.
+    ///
+    /// The first call chooses these representatives. From then on, their results count for the
+    /// Redis that they represent.
     pub(crate) async fn is_represented(&self) -> bool {
-        let Some((redis, event)) = self.redis.zip(self.tagged_event()) else { return false };
+        let Some(redis) = self.redis else { return false };
+        let Some(event) = self.tagged_event() else { return false };
         let subject = &self.subject;
         let Ok((set, _)) = subject.needed().await else { return false };
         let applications = subject.applications().await;
-        // The results of workers are listed beside those of the data of their own Redis.
+
+        // The results of workers are listed beside the results for the data of their own Redis.
         if subject.runs_applications() {
             return false;
         }
@@ -233,18 +244,16 @@ impl Case {
         !sets.runs(redis, event)
     }
 
-    /// The other members of its set for which it stands.
+    /// Returns the other Redis of the set for which the result of this case counts.
     pub(crate) fn represented(&self) -> Vec<ContainerId> {
-        let (Some(sets), Some((redis, event))) =
-            (self.subject.sets.get(), self.redis.zip(self.tagged_event()))
-        else {
-            return Vec::new();
-        };
-        sets.represented_by(redis, event)
+        match (self.subject.sets.get(), self.redis, self.tagged_event()) {
+            (Some(sets), Some(redis), Some(event)) => sets.represented_by(redis, event),
+            _ => Vec::new(),
+        }
     }
 
-    /// The cases of [`Self::for_each_redis`] without those of these workloads. One always stays, so
-    /// that there is a report.
+    /// Drops the cases that [`Self::for_each_redis`] made for these workloads. One case always
+    /// stays, so that there is a report.
     pub(crate) fn without_redis(mut cases: Vec<Self>, workloads: &[String]) -> Vec<Self> {
         let is_skipped = |case: &mut Self| {
             workloads.iter().any(|name| case.scenario.name.ends_with(&format!(" — {name}")))
@@ -253,47 +262,55 @@ impl Case {
         if cases.is_empty() { skipped.into_iter().take(1).collect() } else { cases }
     }
 
-    /// The same cases without the events that the manifests rule out, such as a failover of a
-    /// single Redis.
+    /// Drops the cases whose event the manifests rule out, such as a failover of a single Redis.
     pub(crate) async fn applicable(cases: Vec<Self>) -> Vec<Self> {
         let mut applicable = Vec::new();
         for case in Self::known_to_compose(cases).await {
-            if let Some(event) = case
-                .tagged_event()
-                .filter(|event| !matches!(event.spec().needs, Needs::Any | Needs::Request))
-            {
-                // The other events report why a set cannot be read.
-                let Ok((set, _)) = case.subject.needed().await else { continue };
-                let (roles, index) = (Roles::of(&set), case.redis.unwrap_or(0));
-                let is_new =
-                    |old: Rendered| old.is_ok_and(|old| old.counterpart(&set, index).is_none());
-                if roles
-                    .redis
-                    .get(index)
-                    .is_none_or(|redis| unmet_need(&roles, redis, event).is_some())
-                    || event.spec().needs == Needs::Restore
-                        && !case.subject.applications().await.restores(&roles.redis[index])
-                    || event.spec().needs == Needs::OldManifests
-                        && case.subject.old().await.is_none_or(is_new)
-                {
-                    continue;
-                }
+            if case.is_applicable().await {
+                applicable.push(case);
             }
-            applicable.push(case);
         }
         applicable
     }
 
-    /// Whether the scenario deploys one Redis with what it needs, and not the whole system.
+    /// Whether the manifests have what the event of this case needs.
+    async fn is_applicable(&self) -> bool {
+        let Some(event) = self.tagged_event() else { return true };
+        let needs = event.spec().needs;
+        if matches!(needs, Needs::Any | Needs::Request) {
+            return true;
+        }
+
+        // The other events report why the manifests cannot be read.
+        let Ok((set, _)) = self.subject.needed().await else { return false };
+        let roles = Roles::of(&set);
+        let index = self.redis.unwrap_or(0);
+        let Some(redis) = roles.redis.get(index) else { return false };
+        if unmet_need(&roles, redis, event).is_some() {
+            return false;
+        }
+
+        match needs {
+            Needs::Restore => self.subject.applications().await.restores(redis),
+            Needs::OldManifests => match self.subject.old().await {
+                Some(Ok(old_set)) => old_set.counterpart(&set, index).is_some(),
+                Some(Err(_)) => true,
+                None => false,
+            },
+            _ => true,
+        }
+    }
+
+    /// Whether the scenario deploys one Redis with its dependencies, and not the whole system.
     pub(crate) fn tests_one_redis(&self) -> bool {
         self.scenario.steps.have(Property::DeploysOneRedis)
     }
 
     /// Whether the first thing that the scenario does is to start Redis.
     pub(crate) fn begins_with_start(&self) -> bool {
-        let first =
+        let first_step =
             self.scenario.steps.iter().find(|step| !Property::BeginsRecommendations.is_of(step));
-        first.is_some_and(|step| Property::StartsRedis.is_of(step))
+        first_step.is_some_and(|step| Property::StartsRedis.is_of(step))
     }
 
     /// Whether the scenario starts the applications of its Redis.
@@ -301,53 +318,50 @@ impl Case {
         self.scenario.steps.have(Property::StartsApplications)
     }
 
-    /// Whether it is a generic scenario about applications, and its Redis has none that may run.
+    /// Whether this is a generic scenario about applications, and its Redis has none that may run.
     pub(crate) async fn lacks_workers(&self) -> bool {
         if !self.is_generic() || !self.runs_applications() {
             return false;
         }
+
         let workers = self.subject.workers().await;
-        Roles::of(&workers.set)
-            .redis
-            .get(self.redis.unwrap_or(0))
-            .is_none_or(|redis| workers.of(&redis.server.id.workload).next().is_none())
+        let roles = Roles::of(&workers.set);
+        let Some(redis) = roles.redis.get(self.redis.unwrap_or(0)) else { return true };
+        workers.of(&redis.server.id.workload).next().is_none()
     }
 
-    /// The events that its steps inject.
+    /// Returns the events that the steps inject.
     pub(crate) fn injected(&self) -> impl Iterator<Item = survival::Event> {
-        self.scenario.steps.arguments(Property::InjectsEvent).filter_map(|name| name.parse().ok())
+        self.events_in_steps(Property::InjectsEvent)
     }
 
-    /// The same, and those of which a step injects only the last fault.
+    /// Like [`Self::injected`], but includes events of which a step injects only the last fault.
     fn injected_at_least_in_part(&self) -> impl Iterator<Item = survival::Event> {
-        self.injected().chain(
-            self.scenario
-                .steps
-                .arguments(Property::InjectsEndOfEvent)
-                .filter_map(|name| name.parse().ok()),
-        )
+        self.injected().chain(self.events_in_steps(Property::InjectsEndOfEvent))
     }
 
-    /// Whether the scenario has that tag.
+    fn events_in_steps(&self, property: Property) -> impl Iterator<Item = survival::Event> {
+        self.scenario.steps.arguments(property).filter_map(|name| name.parse().ok())
+    }
+
+    /// Whether the scenario has this tag.
     #[must_use]
     pub fn is_tagged(&self, tag: &str) -> bool {
-        self.scenario.tags.iter().any(|own| own == tag)
+        self.scenario.tags.iter().any(|candidate| candidate == tag)
     }
 
-    /// Whether the feature is for any manifest set, so that nothing is promised but by the
-    /// manifests.
+    /// Whether the feature applies to any manifests, so that they alone decide what is guaranteed.
     #[must_use]
     pub fn is_generic(&self) -> bool {
         crate::verdicts::is_generic(&self.guarantee)
     }
 
-    /// Whether the guarantee is of a document that comes with the program, and not of a user's own
-    /// feature.
+    /// Whether the guarantee comes with the program, and not from a user's own feature.
     pub(crate) fn is_built_in(&self) -> bool {
         self.built_in().is_some()
     }
 
-    /// The built-in system whose guarantee this is.
+    /// Returns the built-in system that the guarantee belongs to, if any.
     pub(crate) fn built_in(&self) -> Option<&'static BuiltIn> {
         self.subject
             .config
@@ -356,27 +370,32 @@ impl Case {
             .filter(|system| self.guarantee.starts_with(system.id_prefix))
     }
 
-    /// What happens to Redis in the scenario, as its tags say.
+    /// Returns the event that the tags of a generic scenario name. `None` for other scenarios.
     #[must_use]
     pub(crate) fn tagged_event(&self) -> Option<survival::Event> {
-        self.scenario.tags.iter().find_map(|tag| tag.parse().ok()).filter(|_| self.is_generic())
+        if !self.is_generic() {
+            return None;
+        }
+        self.scenario.tags.iter().find_map(|tag| tag.parse().ok())
     }
 
-    /// Its event, or else its guarantee: the cases of one system that have the same make up one
-    /// test, and stay in one shard.
+    /// Returns the name of the event, or else the guarantee's id. The cases of one system with the
+    /// same id make up one test, and stay in one shard.
     pub(crate) fn test_id(&self) -> &str {
         self.tagged_event().map_or(self.guarantee.as_str(), |event| event.name())
     }
 
-    /// A short name for logs, namespaces and folders: letters, digits and hyphens.
+    /// Returns a short name for logs, namespaces and folders: letters, digits and hyphens.
     #[must_use]
     pub fn slug(&self) -> String {
         let mut words = vec![self.guarantee.clone()];
-        words.extend(self.mutant.map(|mutant| mutant.name.to_owned()));
+        if let Some(mutant) = self.mutant {
+            words.push(mutant.name.to_owned());
+        }
         words.push(self.scenario.name.clone());
         if self.repetition > 1 {
             words.push(self.repetition.to_string());
         }
-        slug(&words.join("-").to_lowercase(), 80)
+        slug(&words.join("-").to_lowercase(), MAX_SLUG_LENGTH)
     }
 }

@@ -1,11 +1,14 @@
-//! Learns what an operator makes of each resource, by applying it once. Those objects then count as
-//! manifests.
+//! Finds out which objects an operator creates for a custom resource, by applying the resource
+//! once.
+//!
+//! The manifests of such a Redis have no StatefulSet or Deployment to analyze. The objects that the
+//! operator created are added to them, and count as manifests for the rest of the run.
 
 use super::{Provider, Subject};
 use crate::{
     base::{redact::Redactor, wait, wait::Poll},
     manifest::{
-        ManifestSet, Object, Place, Roles, Untested, Workload,
+        ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
         inventory::operators::around_group,
         json,
         operator::{export, installation, named_by},
@@ -20,8 +23,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The kinds that say what runs and how clients reach it.
-const KINDS: [&str; 7] = [
+/// The kinds of objects that describe what runs and how clients reach it.
+const EXPORTED_KINDS: [&str; 7] = [
     "StatefulSet",
     "Deployment",
     "Service",
@@ -30,191 +33,286 @@ const KINDS: [&str; 7] = [
     "PersistentVolumeClaim",
     "PodDisruptionBudget",
 ];
-/// How long an operator may take to make a first workload.
-const FIRST_WORKLOAD: Duration = Duration::from_secs(40);
-/// Some make the next workload only when the first is ready.
-const ALL_WORKLOADS: Duration = Duration::from_secs(120);
-const QUIET: Duration = Duration::from_secs(5);
+/// How long an operator may take to create its first workload.
+const FIRST_WORKLOAD_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long it may take for all workloads. Some create the next only when the first is ready.
+const ALL_WORKLOADS_TIMEOUT: Duration = Duration::from_secs(120);
+/// An operator counts as done once its workloads are ready and nothing has changed for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The subject with the objects that operators make for it. `trees` may hold the operators.
+/// Returns the subject with the objects that operators create for it. `trees` are the folders in
+/// which to search for the operators' manifests.
 ///
 /// # Errors
-/// An operator cannot be installed, or the cluster fails.
+/// Fails if an operator cannot be installed, or the cluster fails.
 pub(crate) async fn resolve(
     subject: &Arc<Subject>,
     provider: &dyn Provider,
     trees: &[PathBuf],
     redactor: &Redactor,
 ) -> anyhow::Result<Arc<Subject>> {
-    let (mut untested, is_due) =
-        (subject.untested().to_vec(), subject.untested().iter().any(|one| one.needs_operator));
-    let Some(written) = subject.manifests().await.ok().filter(|_| is_due) else {
+    let mut untested = subject.untested().to_vec();
+    let needs_operator = untested.iter().any(|entry| entry.needs_operator);
+    let Ok(original) = subject.manifests().await else { return Ok(Arc::clone(subject)) };
+    if !needs_operator {
         return Ok(Arc::clone(subject));
-    };
-    written.teach_secrets(redactor);
+    }
+
+    original.teach_secrets(redactor);
     let resources: Vec<&Object> =
-        untested.iter().filter_map(|one| one.resource(&written)).collect();
-    let mut installed = BTreeSet::new();
+        untested.iter().filter_map(|entry| entry.resource(&original)).collect();
+
+    let discovery = OperatorDiscovery { subject, provider, redactor };
+    let mut operator_keys = BTreeSet::new();
     for resource in &resources {
-        let mut objects = installation(resource, &written.objects);
-        let is_whole = |objects: &[Object]| {
-            objects.iter().any(|object| object.defines(resource))
-                && objects.iter().any(|object| Workload::of(object).is_some())
-        };
-        for tree in trees {
-            if !is_whole(&objects) {
-                objects.extend(around_group(tree, resource.group(), &subject.options).await?);
-                objects = installation(resource, &objects);
-            }
-        }
-        if objects.iter().any(|object| object.defines(resource)) {
-            redactor.objects(objects.iter().map(|object| &object.json));
-            let remark = provider
-                .install_operator(&objects)
-                .await
-                .map_err(|error| anyhow::anyhow!(redactor.text(&format!("{error:#}"))))?;
-            remark.into_iter().for_each(|remark| subject.remark(remark));
-            installed.extend(
-                objects
-                    .iter()
-                    .filter(|object| Workload::of(object).is_some() || object.defines(resource))
-                    .map(Object::key),
-            );
-        }
+        let operator = discovery.find_operator(resource, &original, trees).await?;
+        operator_keys.extend(discovery.install_operator(resource, &operator).await?);
     }
-    let discovery = Discovery { subject, provider, redactor };
-    let without_operators = |set: &ManifestSet| {
-        let mut set = set.clone();
-        set.objects.retain(|object| !installed.contains(&object.key()));
-        set
-    };
-    let mut set = without_operators(&written);
-    for (resource, reason) in discovery.complete(&mut set, &resources).await? {
-        let is_its = |one: &Untested| {
-            one.resource(&written).is_some_and(|known| known.key() == resource.key())
-        };
-        match reason {
-            Some(reason) => untested
-                .iter_mut()
-                .filter(|one| is_its(one))
-                .for_each(|one| one.reason.clone_from(&reason)),
-            None => untested.retain(|one| !is_its(one)),
-        }
+
+    let mut set = without_objects(&original, &operator_keys);
+    for outcome in discovery.add_created_objects(&mut set, &resources).await? {
+        update_untested(&mut untested, &outcome, &original);
     }
-    let mut old = None;
-    if let Some(before) = subject.old_as_written().await.transpose()? {
-        before.teach_secrets(redactor);
-        let theirs: Vec<&Object> = before
-            .objects
-            .iter()
-            .filter(|old| resources.iter().any(|new| new.kind() == old.kind()))
-            .collect();
-        for (resource, reason) in
-            discovery.complete(old.insert(without_operators(&before)), &theirs).await?
-        {
-            reason.into_iter().for_each(|reason| {
-                subject.remark(format!(
-                    "{} of the old manifests does not run: {reason}",
-                    resource.key()
-                ));
-            });
-        }
-    }
-    Ok(subject.with_sets(set, old, untested))
+
+    let old_set = discovery.resolve_old_manifests(&resources, &operator_keys).await?;
+    Ok(subject.with_sets(set, old_set, untested))
 }
 
-struct Discovery<'a> {
+fn without_objects(set: &ManifestSet, keys: &BTreeSet<ObjectKey>) -> ManifestSet {
+    let mut set = set.clone();
+    set.objects.retain(|object| !keys.contains(&object.key()));
+    set
+}
+
+/// Removes a resource that runs from the untested ones, or records why it does not run.
+fn update_untested(
+    untested: &mut Vec<Untested>,
+    outcome: &DiscoveryOutcome<'_>,
+    original: &ManifestSet,
+) {
+    let key = outcome.resource.key();
+    let is_for_resource =
+        |entry: &Untested| entry.resource(original).is_some_and(|resource| resource.key() == key);
+
+    let Some(reason) = &outcome.failure else {
+        untested.retain(|entry| !is_for_resource(entry));
+        return;
+    };
+    for entry in untested {
+        if is_for_resource(entry) {
+            entry.reason.clone_from(reason);
+        }
+    }
+}
+
+/// The result of applying one custom resource.
+struct DiscoveryOutcome<'r> {
+    resource: &'r Object,
+    /// Why no Redis runs for the resource. `None` if one does.
+    failure: Option<String>,
+}
+
+struct OperatorDiscovery<'a> {
     subject: &'a Subject,
     provider: &'a dyn Provider,
     redactor: &'a Redactor,
 }
 
-impl Discovery<'_> {
-    /// Adds the objects of the resources to the set. Returns for each why it has none, if so.
-    async fn complete<'r>(
+impl OperatorDiscovery<'_> {
+    /// Returns the objects that install the operator of a resource. They are taken from the
+    /// manifests, and from `trees` as long as the definition or the workload is missing.
+    async fn find_operator(
+        &self,
+        resource: &Object,
+        manifests: &ManifestSet,
+        trees: &[PathBuf],
+    ) -> anyhow::Result<Vec<Object>> {
+        let mut objects = installation(resource, &manifests.objects);
+        for tree in trees {
+            if has_definition(&objects, resource) && objects.iter().any(is_workload) {
+                break;
+            }
+            objects.extend(around_group(tree, resource.group(), &self.subject.options).await?);
+            objects = installation(resource, &objects);
+        }
+        Ok(objects)
+    }
+
+    /// Installs an operator, if its objects define the resource. Returns the keys of its workloads
+    /// and of that definition.
+    async fn install_operator(
+        &self,
+        resource: &Object,
+        objects: &[Object],
+    ) -> anyhow::Result<Vec<ObjectKey>> {
+        if !has_definition(objects, resource) {
+            return Ok(Vec::new());
+        }
+
+        self.redactor.objects(objects.iter().map(|object| &object.json));
+        let remark = self
+            .provider
+            .install_operator(objects)
+            .await
+            .map_err(|error| anyhow::anyhow!(self.redactor.text(&format!("{error:#}"))))?;
+        if let Some(remark) = remark {
+            self.subject.remark(remark);
+        }
+
+        let installed =
+            objects.iter().filter(|object| is_workload(object) || object.defines(resource));
+        Ok(installed.map(Object::key).collect())
+    }
+
+    /// Returns the manifests from before an upgrade, with the objects that operators create for
+    /// them. `None` if the subject has no old manifests.
+    async fn resolve_old_manifests(
+        &self,
+        new_resources: &[&Object],
+        operator_keys: &BTreeSet<ObjectKey>,
+    ) -> anyhow::Result<Option<ManifestSet>> {
+        let Some(original) = self.subject.old_as_written().await.transpose()? else {
+            return Ok(None);
+        };
+        original.teach_secrets(self.redactor);
+        let old_resources: Vec<&Object> = original
+            .objects
+            .iter()
+            .filter(|old| new_resources.iter().any(|new| new.kind() == old.kind()))
+            .collect();
+
+        let mut set = without_objects(&original, operator_keys);
+        for outcome in self.add_created_objects(&mut set, &old_resources).await? {
+            if let Some(reason) = outcome.failure {
+                self.subject.remark(format!(
+                    "{} of the old manifests does not run: {reason}",
+                    outcome.resource.key()
+                ));
+            }
+        }
+        Ok(Some(set))
+    }
+
+    /// Runs the resources in a temporary environment, and adds the objects that their operators
+    /// create to the set.
+    async fn add_created_objects<'r>(
         &self,
         set: &mut ManifestSet,
         resources: &[&'r Object],
-    ) -> anyhow::Result<Vec<(&'r Object, Option<String>)>> {
+    ) -> anyhow::Result<Vec<DiscoveryOutcome<'r>>> {
         let target = self.provider.start("operator", false).await?;
-        let mut results = Vec::new();
-        let done = async {
-            // The resource of Sentinels may wait for that of their Redis.
-            for resource in resources {
-                results.push((*resource, self.apply(target.as_ref(), set, resource).await?));
-            }
-            let began = Instant::now();
-            for (resource, reason) in results.iter_mut().filter(|(_, reason)| reason.is_none()) {
-                let made = await_objects(target.as_ref(), resource, began).await?;
-                made.teach_secrets(self.redactor);
-                let names: Vec<String> = Roles::of(&made)
-                    .servers()
-                    .map(|server| server.id.workload.to_string())
-                    .collect();
-                if names.is_empty() {
-                    *reason = Some(
-                        self.redactor.text(&self.why_nothing(target.as_ref(), resource).await?),
-                    );
-                    continue;
-                }
-                self.subject.remark(format!(
-                    "the operator runs {} ({}) as {}",
-                    resource.key(),
-                    resource.place,
-                    names.join(" and ")
-                ));
-                let new: Vec<Object> = made
-                    .objects
-                    .into_iter()
-                    .filter(|object| set.get(&object.key()).is_none())
-                    .collect();
-                set.objects.extend(new);
-            }
-            Ok::<_, TargetError>(())
-        };
-        done.await.and(target.down().await)?;
-        Ok(results)
+        let outcomes = self.run_resources(target.as_ref(), set, resources).await;
+        let teardown = target.down().await;
+
+        let outcomes = outcomes?;
+        teardown?;
+        Ok(outcomes)
     }
 
-    /// Returns why the cluster does not take the resource.
+    async fn run_resources<'r>(
+        &self,
+        target: &dyn Target,
+        set: &mut ManifestSet,
+        resources: &[&'r Object],
+    ) -> Result<Vec<DiscoveryOutcome<'r>>, TargetError> {
+        // Apply all before waiting: the resource for Sentinels may wait for the one for Redis.
+        let mut outcomes = Vec::new();
+        for &resource in resources {
+            let failure = self.apply(target, set, resource).await?;
+            outcomes.push(DiscoveryOutcome { resource, failure });
+        }
+
+        let applied_at = Instant::now();
+        for outcome in &mut outcomes {
+            if outcome.failure.is_none() {
+                outcome.failure = self.collect(target, set, outcome.resource, applied_at).await?;
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Applies a resource with the objects that it refers to. Returns the reason if the cluster
+    /// does not accept it.
     async fn apply(
         &self,
         target: &dyn Target,
         set: &mut ManifestSet,
         resource: &Object,
     ) -> Result<Option<String>, TargetError> {
-        let (mut resource, classes) = (resource.clone(), target.list("StorageClass", None).await?);
+        let mut resource = resource.clone();
+        let classes = target.list("StorageClass", None).await?;
         for name in drop_unknown_classes(&mut resource.json, &classes) {
             self.subject.remark(format!(
                 "{} ran on the default storage class, because the cluster has no class {name}",
                 resource.key()
             ));
         }
-        set.objects
-            .iter_mut()
-            .filter(|object| object.key() == resource.key())
-            .for_each(|object| object.clone_from(&resource));
-        let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": resource.namespace() } });
+        for object in &mut set.objects {
+            if object.key() == resource.key() {
+                object.clone_from(&resource);
+            }
+        }
+
+        let namespace = json!({
+            "apiVersion": "v1",
+            "kind": "Namespace",
+            "metadata": { "name": resource.namespace() }
+        });
         let mut objects = vec![Object::made(namespace, Place::default())];
-        objects.extend(named_by(&resource, &set.objects).chain([&resource]).cloned());
+        objects.extend(named_by(&resource, &set.objects).cloned());
+        objects.push(resource.clone());
         match target.apply(&objects).await {
+            Ok(_) => {}
             Err(error @ (TargetError::Refused { .. } | TargetError::Unsupported(_))) => {
                 return Ok(Some(self.redactor.text(&error.to_string())));
             }
-            applied => applied?,
-        };
+            Err(error) => return Err(error),
+        }
+
+        if target.get(&resource.key()).await?.is_some() {
+            return Ok(None);
+        }
         let remedy = "on kind or k3d, add --with and the operator's manifests or chart; on an \
                       existing cluster, install the operator";
-        let is_missing = target.get(&resource.key()).await?.is_none();
-        Ok(is_missing.then(|| {
-            format!(
-                "the cluster has no CustomResourceDefinition for {}; {remedy}",
-                resource.api_version()
-            )
-        }))
+        Ok(Some(format!(
+            "the cluster has no CustomResourceDefinition for {}; {remedy}",
+            resource.api_version()
+        )))
     }
 
-    async fn why_nothing(
+    /// Waits for the objects of an applied resource and adds them to the set. Returns the reason if
+    /// they include no Redis or Sentinel.
+    async fn collect(
+        &self,
+        target: &dyn Target,
+        set: &mut ManifestSet,
+        resource: &Object,
+        applied_at: Instant,
+    ) -> Result<Option<String>, TargetError> {
+        let mut created = await_objects(target, resource, applied_at).await?;
+        created.teach_secrets(self.redactor);
+
+        let workloads: Vec<String> =
+            Roles::of(&created).servers().map(|server| server.id.workload.to_string()).collect();
+        if workloads.is_empty() {
+            let reason = self.explain_missing_redis(target, resource).await?;
+            return Ok(Some(self.redactor.text(&reason)));
+        }
+
+        self.subject.remark(format!(
+            "the operator runs {} ({}) as {}",
+            resource.key(),
+            resource.place,
+            workloads.join(" and ")
+        ));
+        created.objects.retain(|object| set.get(&object.key()).is_none());
+        set.objects.extend(created.objects);
+        Ok(None)
+    }
+
+    /// Describes a resource that got no Redis: its status, its last warning and the operator's log.
+    async fn explain_missing_redis(
         &self,
         target: &dyn Target,
         resource: &Object,
@@ -222,90 +320,129 @@ impl Discovery<'_> {
         let mut parts = vec![format!(
             "no operator made a StatefulSet or Deployment with Redis for it within {} s; it must \
              accept the resource and watch all namespaces",
-            FIRST_WORKLOAD.as_secs()
+            FIRST_WORKLOAD_TIMEOUT.as_secs()
         )];
-        parts.extend(
-            target
-                .get(&resource.key())
-                .await?
-                .and_then(|live| Some(format!("its status: {}", live.get("status")?))),
-        );
+
+        if let Some(live) = target.get(&resource.key()).await?
+            && let Some(status) = live.get("status")
+        {
+            parts.push(format!("its status: {status}"));
+        }
+
         let events = target.list("Event", Some(resource.namespace())).await?;
-        let event = events.iter().rfind(|event| {
+        let last_warning = events.iter().rfind(|event| {
             event["involvedObject"]["kind"] == resource.kind() && event["type"] == "Warning"
         });
-        parts.extend(
-            event.map(|event| format!("its last warning: {}", json::text(event, "/message"))),
-        );
-        parts.extend(
-            self.provider.operator_log().await?.map(|log| format!("the operator's log: {log}")),
-        );
+        if let Some(event) = last_warning {
+            parts.push(format!("its last warning: {}", json::text(event, "/message")));
+        }
+
+        if let Some(log) = self.provider.operator_log().await? {
+            parts.push(format!("the operator's log: {log}"));
+        }
         Ok(parts.join("; "))
     }
 }
 
-/// The objects that the resource owns, once its workloads are ready and no further one comes.
+/// Whether the objects include the CustomResourceDefinition of the resource.
+fn has_definition(objects: &[Object], resource: &Object) -> bool {
+    objects.iter().any(|object| object.defines(resource))
+}
+
+fn is_workload(object: &Object) -> bool {
+    Workload::of(object).is_some()
+}
+
+/// How far an operator has got with one resource.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct OperatorProgress {
+    object_count: usize,
+    /// Whether there is a workload, and all workloads are ready.
+    is_ready: bool,
+}
+
+/// Returns the objects that the resource owns, once its workloads are ready and no more appear.
+/// After the timeout it returns the objects that exist by then.
 async fn await_objects(
     target: &dyn Target,
     resource: &Object,
-    began: Instant,
+    applied_at: Instant,
 ) -> Result<ManifestSet, TargetError> {
-    let (mut known, mut changed) = ((0, false), Instant::now());
-    wait::poll(Duration::from_millis(500), async || {
-        let mut live = Vec::new();
-        for kind in KINDS {
-            live.extend(target.list(kind, Some(resource.namespace())).await?);
+    let mut last_progress = OperatorProgress::default();
+    let mut last_change = Instant::now();
+
+    wait::poll(POLL_INTERVAL, async || {
+        let live = list_exported_kinds(target, resource.namespace()).await?;
+        let created = ManifestSet { objects: export(resource, &live), remarks: Vec::new() };
+        if created.objects.len() != last_progress.object_count {
+            // This brings their images to the nodes. Each event reports an image that is missing.
+            match target.apply(&created.objects).await {
+                Ok(_) => {}
+                Err(TargetError::Unsupported(_)) => return Ok(Poll::Ready(created)),
+                Err(error) => return Err(error),
+            }
         }
-        let made = ManifestSet { objects: export(resource, &live), remarks: Vec::new() };
-        if made.objects.len() != known.0 {
-            // This brings their images to the nodes. Each event reports one that is missing.
-            match target.apply(&made.objects).await {
-                Err(TargetError::Unsupported(_)) => return Ok(Poll::Ready(made)),
-                applied => applied?,
-            };
+
+        let has_workload = created.workloads().next().is_some();
+        let progress = OperatorProgress {
+            object_count: created.objects.len(),
+            is_ready: has_workload && are_workloads_ready(&live),
+        };
+        if progress != last_progress {
+            last_progress = progress;
+            last_change = Instant::now();
         }
-        let has_workload = made.workloads().next().is_some();
-        let mut workloads = live.iter().filter(|object| {
-            KINDS[..2].contains(&json::text(object, "/kind")) && object["spec"]["replicas"] != 0
-        });
-        let now = (
-            made.objects.len(),
-            has_workload
-                && workloads.all(|workload| {
-                    workload["status"]["readyReplicas"] == workload["spec"]["replicas"]
-                }),
-        );
-        if now != known {
-            (known, changed) = (now, Instant::now());
+
+        let timeout = if has_workload { ALL_WORKLOADS_TIMEOUT } else { FIRST_WORKLOAD_TIMEOUT };
+        let time_left = timeout.saturating_sub(applied_at.elapsed());
+        let has_settled = progress.is_ready && last_change.elapsed() >= QUIET_PERIOD;
+        if time_left.is_zero() || has_settled {
+            return Ok(Poll::Ready(created));
         }
-        let left = if has_workload { ALL_WORKLOADS } else { FIRST_WORKLOAD }
-            .saturating_sub(began.elapsed());
-        let is_over = left.is_zero() || known.1 && changed.elapsed() >= QUIET;
-        Ok(if is_over {
-            Poll::Ready(made)
-        } else {
-            Poll::Pending(format!("the operator to run {}", resource.key()), left)
-        })
+        Ok(Poll::Pending(format!("the operator to run {}", resource.key()), time_left))
     })
     .await
 }
 
-/// Removes each `storageClassName` that names none of the classes, and returns these names.
+async fn list_exported_kinds(
+    target: &dyn Target,
+    namespace: &str,
+) -> Result<Vec<Value>, TargetError> {
+    let mut live = Vec::new();
+    for kind in EXPORTED_KINDS {
+        live.extend(target.list(kind, Some(namespace)).await?);
+    }
+    Ok(live)
+}
+
+/// Whether every StatefulSet and Deployment among the objects has all its replicas ready.
+fn are_workloads_ready(live: &[Value]) -> bool {
+    live.iter()
+        .filter(|object| matches!(json::text(object, "/kind"), "StatefulSet" | "Deployment"))
+        .filter(|workload| workload["spec"]["replicas"] != 0)
+        .all(|workload| workload["status"]["readyReplicas"] == workload["spec"]["replicas"])
+}
+
+/// Removes each `storageClassName` that names none of the classes, and returns the removed names.
 fn drop_unknown_classes(value: &mut Value, classes: &[Value]) -> Vec<Value> {
+    let mut dropped = Vec::new();
     match value {
         Value::Array(items) => {
-            items.iter_mut().flat_map(|item| drop_unknown_classes(item, classes)).collect()
+            for item in items {
+                dropped.extend(drop_unknown_classes(item, classes));
+            }
         }
         Value::Object(fields) => {
-            let is_known = classes
-                .iter()
-                .any(|class| Some(&class["metadata"]["name"]) == fields.get("storageClassName"));
-            let dropped = if is_known { None } else { fields.shift_remove("storageClassName") };
-            dropped
-                .into_iter()
-                .chain(fields.values_mut().flat_map(|field| drop_unknown_classes(field, classes)))
-                .collect()
+            let wanted = fields.get("storageClassName");
+            let is_known = classes.iter().any(|class| Some(&class["metadata"]["name"]) == wanted);
+            if !is_known && let Some(name) = fields.shift_remove("storageClassName") {
+                dropped.push(name);
+            }
+            for field in fields.values_mut() {
+                dropped.extend(drop_unknown_classes(field, classes));
+            }
         }
-        _ => Vec::new(),
+        _ => {}
     }
+    dropped
 }

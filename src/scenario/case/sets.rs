@@ -1,5 +1,8 @@
-//! Chooses the members of a set of Redis at which an event runs. Their results stand for the
-//! others.
+//! Chooses the Redis servers on which an event runs, when several form one set.
+//!
+//! A set is a master with its replicas, or the shards of a Cluster, spread over several workloads.
+//! Members that are configured alike need only one run of an event. The member that is tested is
+//! the *representative* of the others, and its result counts for them.
 
 use crate::{
     manifest::{
@@ -11,92 +14,114 @@ use crate::{
     survival::{Event, events::Needs},
 };
 
-/// The Redis of a subject, in the order of its roles.
+/// The representatives of all Redis servers of a subject.
 #[derive(Debug, Default)]
 pub(crate) struct Sets {
+    /// One entry for each Redis, in the order of [`Roles::redis`].
     members: Vec<SetMember>,
-    /// A sentence for each set of several Redis.
+    /// A sentence for the report about each Redis that represents others.
     pub(super) remarks: Vec<String>,
 }
 
+/// A Redis with the indices of its representatives. A Redis that is tested represents itself.
 #[derive(Debug)]
 struct SetMember {
     id: ContainerId,
-    /// The index of the Redis that stands for it at events which hit one workload.
-    at_own_events: usize,
-    /// The same at events which hit the master or all pods.
-    at_set_events: usize,
+    /// The representative for events that hit one workload.
+    for_workload_events: usize,
+    /// The representative for events that hit the master or all pods.
+    for_set_events: usize,
 }
 
 impl SetMember {
-    /// `None` if each Redis has a run of its own.
+    /// Returns the representative for an event, or `None` if the event runs on every Redis.
     fn representative(&self, event: Event) -> Option<usize> {
         match event.spec().needs {
-            Needs::Any | Needs::Request => Some(self.at_own_events),
-            Needs::SeveralPods | Needs::Replicas => Some(self.at_set_events),
+            Needs::Any | Needs::Request => Some(self.for_workload_events),
+            Needs::SeveralPods | Needs::Replicas => Some(self.for_set_events),
             Needs::OldManifests | Needs::Restore => None,
         }
     }
 }
 
 impl Sets {
+    /// Chooses the representatives. `usage` returns how applications use a Redis.
     pub(super) fn of(index: &Index<'_>, usage: impl Fn(&Redis) -> Usage) -> Self {
         let roles = Roles::of_index(index);
         let usages: Vec<Usage> = roles.redis.iter().map(usage).collect();
+
         let mut sets = Self::default();
-        for (own, redis) in roles.redis.iter().enumerate() {
+        for (position, redis) in roles.redis.iter().enumerate() {
             sets.members.push(SetMember {
                 id: redis.server.id.clone(),
-                at_own_events: own,
-                at_set_events: own,
+                for_workload_events: position,
+                for_set_events: position,
             });
         }
 
         for set in roles.sets(index) {
-            let mut tested: Vec<usize> = Vec::new();
-            for &own in &set {
-                let redis = &roles.redis[own];
-                let mut alike = tested.clone();
-                alike.retain(|other| {
-                    !shares_claim(redis, &roles)
-                        && redis.is_configured_like(&roles.redis[*other], index)
-                });
-
-                let member = &mut sets.members[own];
-                member.at_own_events = alike
-                    .iter()
-                    .copied()
-                    .find(|other| includes(&usages[*other], &usages[own], redis.is_cluster()))
-                    .unwrap_or(own);
-                // A failover in a Cluster tests one shard.
-                member.at_set_events =
-                    if redis.is_cluster() { alike.first().copied().unwrap_or(own) } else { set[0] };
-                if member.at_own_events == own {
-                    tested.push(own);
+            let tested = sets.choose_representatives(&set, &roles, &usages, index);
+            for position in tested {
+                if let Some(remark) = sets.remark(position, index) {
+                    sets.remarks.push(remark);
                 }
-            }
-            for own in tested {
-                let remark = sets.remark(own, index);
-                sets.remarks.extend(remark);
             }
         }
         sets
     }
 
+    /// Assigns representatives to the members of one set. Returns the members that are tested
+    /// themselves in events that hit one workload.
+    fn choose_representatives(
+        &mut self,
+        set: &[usize],
+        roles: &Roles,
+        usages: &[Usage],
+        index: &Index<'_>,
+    ) -> Vec<usize> {
+        let mut tested: Vec<usize> = Vec::new();
+        for &position in set {
+            let redis = &roles.redis[position];
+            let is_cluster = redis.is_cluster();
+
+            let mut alike = Vec::new();
+            if !shares_claim(redis, roles) {
+                alike.clone_from(&tested);
+                alike.retain(|&other| redis.is_configured_like(&roles.redis[other], index));
+            }
+
+            let member = &mut self.members[position];
+            member.for_workload_events = alike
+                .iter()
+                .copied()
+                .find(|&other| covers_usage(&usages[other], &usages[position], is_cluster))
+                .unwrap_or(position);
+            // A failover in a Cluster tests one shard.
+            member.for_set_events =
+                if is_cluster { alike.first().copied().unwrap_or(position) } else { set[0] };
+
+            if member.for_workload_events == position {
+                tested.push(position);
+            }
+        }
+        tested
+    }
+
+    /// Returns a sentence on the Redis servers that `tested` represents; `None` if there are none.
     fn remark(&self, tested: usize, index: &Index<'_>) -> Option<String> {
-        let own = &self.members[tested].id;
-        let others = self
+        let tested_id = &self.members[tested].id;
+        let others: Vec<&str> = self
             .members
             .iter()
-            .filter(|member| member.at_own_events == tested && member.id != *own);
-        let others: Vec<&str> = others
+            .filter(|member| member.for_workload_events == tested && member.id != *tested_id)
             .filter_map(|member| index.get(&member.id.workload))
             .map(Object::written_name)
             .collect();
         if others.is_empty() {
             return None;
         }
-        let subject = index.get(&own.workload)?.subject();
+
+        let subject = index.get(&tested_id.workload)?.subject();
         let others = others.join(", ");
         Some(format!(
             "{subject} is tested in the place of {others}: they are one set, and configured \
@@ -104,7 +129,7 @@ impl Sets {
         ))
     }
 
-    /// Whether the event runs at the Redis with this index.
+    /// Whether the event runs on the Redis with this index.
     pub(super) fn runs(&self, redis: usize, event: Event) -> bool {
         self.members
             .get(redis)
@@ -112,34 +137,39 @@ impl Sets {
             .is_none_or(|tested| tested == redis)
     }
 
-    /// The other Redis for which that run stands.
+    /// Returns the other Redis servers that this one represents in the event.
     pub(crate) fn represented_by(&self, redis: usize, event: Event) -> Vec<ContainerId> {
-        let others = self
-            .members
-            .iter()
-            .enumerate()
-            .filter(|(index, _)| *index != redis)
-            .map(|(_, member)| member);
-        others
-            .filter(|member| member.representative(event) == Some(redis))
-            .map(|member| member.id.clone())
-            .collect()
+        let mut represented = Vec::new();
+        for (position, member) in self.members.iter().enumerate() {
+            if position != redis && member.representative(event) == Some(redis) {
+                represented.push(member.id.clone());
+            }
+        }
+        represented
     }
 
-    /// The workloads for which any result of this workload stands.
+    /// Returns the workloads that this workload represents in any event.
     pub(crate) fn workloads_behind(&self, workload: &str) -> Vec<String> {
-        let is_it = |index: usize| self.members[index].id.workload.to_string() == workload;
-        let represented = self
-            .members
-            .iter()
-            .filter(|member| is_it(member.at_own_events) || is_it(member.at_set_events));
-        represented.map(|member| member.id.workload.to_string()).collect()
+        let mut represented = Vec::new();
+        for member in &self.members {
+            if self.workload_name(member.for_workload_events) == workload
+                || self.workload_name(member.for_set_events) == workload
+            {
+                represented.push(member.id.workload.to_string());
+            }
+        }
+        represented
     }
 
-    /// The other workload under which the failover of this Redis is listed.
+    /// Returns the workload under which the failover of this Redis is listed. `None` if it is
+    /// listed under the Redis itself.
     pub(crate) fn failover_under(&self, redis: usize) -> Option<String> {
-        let tested = self.members.get(redis)?.at_set_events;
-        (tested != redis).then(|| self.members[tested].id.workload.to_string())
+        let tested = self.members.get(redis)?.for_set_events;
+        (tested != redis).then(|| self.workload_name(tested))
+    }
+
+    fn workload_name(&self, redis: usize) -> String {
+        self.members[redis].id.workload.to_string()
     }
 }
 
@@ -150,35 +180,39 @@ fn shares_claim(redis: &Redis, roles: &Roles) -> bool {
         && others.any(|other| other.data == redis.data)
 }
 
-/// Whether a run with the first usage tries every connection of the other, and judges by its use.
-fn includes(tested: &Usage, other: &Usage, is_cluster: bool) -> bool {
-    let use_of =
+/// Whether a run with the `tested` usage tries every connection of `other`, and is judged by the
+/// same purpose.
+fn covers_usage(tested: &Usage, other: &Usage, is_cluster: bool) -> bool {
+    let purpose_of =
         |usage: &Usage| usage.purpose.as_ref().map(|purpose| (purpose.kind, purpose.origin));
-    if other.purpose.is_some() && use_of(other) != use_of(tested) {
+    if other.purpose.is_some() && purpose_of(other) != purpose_of(tested) {
         return false;
     }
-    other
-        .connections
-        .iter()
-        .all(|wanted| tested.connections.iter().any(|tried| stands_for(tried, wanted, is_cluster)))
+
+    other.connections.iter().all(|wanted| {
+        tested.connections.iter().any(|tried| covers_connection(tried, wanted, is_cluster))
+    })
 }
 
-/// Whether they are one connection, or two of one client that differ only in the member which they
-/// name.
-fn stands_for(tried: &Connection, wanted: &Connection, is_cluster: bool) -> bool {
-    if (&tried.place, &tried.address, &tried.dial) == (&wanted.place, &wanted.address, &wanted.dial)
-    {
+/// Whether both are the same connection, or two connections of one client that differ only in the
+/// member that they address.
+fn covers_connection(tried: &Connection, wanted: &Connection, is_cluster: bool) -> bool {
+    let is_same_connection =
+        tried.place == wanted.place && tried.address == wanted.address && tried.dial == wanted.dial;
+    if is_same_connection {
         return true;
     }
-    if tried.workload != wanted.workload || wanted.fault.is_some() || wanted.plugin_policy.is_some()
-    {
+
+    let needs_own_test = wanted.fault.is_some() || wanted.plugin_policy.is_some();
+    if tried.workload != wanted.workload || needs_own_test {
         return false;
     }
 
-    let (Some(tried), Some(wanted)) = (&tried.dial, &wanted.dial) else {
-        return wanted.dial.is_none();
-    };
-    let writes_to_replica = wanted.writes && !is_cluster;
-    !writes_to_replica
-        && (&tried.login, tried.tls, tried.database) == (&wanted.login, wanted.tls, wanted.database)
+    let Some(wanted_dial) = &wanted.dial else { return true };
+    let Some(tried_dial) = &tried.dial else { return false };
+    let writes_to_replica = wanted_dial.writes && !is_cluster;
+    let has_same_settings = tried_dial.login == wanted_dial.login
+        && tried_dial.tls == wanted_dial.tls
+        && tried_dial.database == wanted_dial.database;
+    !writes_to_replica && has_same_settings
 }

@@ -1,11 +1,13 @@
-//! Where cases run: each in a place of its own, and those that disturb nobody in one together; what
-//! they do there is not known here.
+//! Assigns environments to cases, and decides the order in which the cases begin.
+//!
+//! Most cases get an environment of their own. Cases tagged `@shared` do not change their
+//! deployment, so they use one together; it is removed when the last of them ends.
 
 use super::{Case, Provider, expected_time};
 use crate::{
     manifest::Object,
     plan::spec::Property,
-    survival::{events::Replacement, run::SharedInterventions},
+    survival::run::SharedInterventions,
     targets::{Applied, Manner, Target, TargetError},
 };
 use std::{
@@ -19,28 +21,28 @@ use std::{
 };
 use tokio::sync::OnceCell;
 
-/// The tag of scenarios that disturb everything that runs on the same cluster: the loss of a node,
-/// another default class.
+/// The tag of scenarios that disturb everything on the same cluster, for example by stopping a node
+/// or by changing the default storage class.
 pub const DISRUPTIVE: &str = "disruptive";
-/// The tag of scenarios that change nothing of the deployment they look at, keys and tenants of
-/// their own apart, so that one serves them all.
+/// The tag of scenarios that can share one deployment, because they change only their own keys and
+/// tenants.
 pub const SHARED: &str = "shared";
-/// The tag of scenarios that spend their time waiting for what fields and defaults impose: they
-/// take no work from others, and begin beside them.
+/// The tag of scenarios that mostly wait for delays that the manifests or their defaults impose.
+/// They put no load on the machine, so they run beside the others.
 pub(crate) const WAITS: &str = "waits";
-/// So many pods of an event count as one: without applications and exporters, they mostly wait for
-/// their probes.
+/// This many pods of an event count as one pod. Without applications and exporters, they mostly
+/// wait for their probes.
 pub(crate) const PODS_OF_AN_EVENT: usize = 3;
 
 impl Case {
-    /// What its scenario may do, as its tags and its steps say.
+    /// Returns how much the scenario may change, according to its tags and its steps.
     #[must_use]
     pub fn manner(&self) -> Manner {
-        let has_disturbing_step = self.scenario.steps.have(Property::DisturbsCluster);
-        if self.is_tagged(DISRUPTIVE)
-            || has_disturbing_step
-            || self.injected_at_least_in_part().any(|event| event.spec().disruptive)
-        {
+        let disturbs_cluster = self.is_tagged(DISRUPTIVE)
+            || self.scenario.steps.have(Property::DisturbsCluster)
+            || self.injected_at_least_in_part().any(|event| event.spec().disruptive);
+
+        if disturbs_cluster {
             Manner::Disturbs
         } else if self.is_tagged(SHARED) {
             Manner::Looks
@@ -50,204 +52,268 @@ impl Case {
     }
 }
 
-/// What cases must have in common to share a place: the manifests, what changes them, and which of
-/// several runs it is.
+/// Cases with the same key share an environment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Deployment {
+pub(super) struct SharingKey {
     system: String,
+    /// The guarantee and the name of the mutant.
     mutant: Option<(&'static str, &'static str)>,
     repetition: usize,
 }
 
-impl Deployment {
-    /// `None` for a case that has a place of its own.
-    pub(super) fn of(case: &Case) -> Option<Self> {
-        let mutant = case.mutant.map(|mutant| (mutant.guarantee, mutant.name));
-        (case.manner() == Manner::Looks).then(|| Self {
+impl SharingKey {
+    /// Returns `None` for a case that has an environment of its own.
+    pub(super) fn for_case(case: &Case) -> Option<Self> {
+        if case.manner() != Manner::Looks {
+            return None;
+        }
+        Some(Self {
             system: case.subject.system.name.clone(),
-            mutant,
+            mutant: case.mutant.map(|mutant| (mutant.guarantee, mutant.name)),
             repetition: case.repetition,
         })
     }
 }
 
-/// What was applied, and what that came to, once a case has done it.
+/// The objects that were applied and the result, set by the first case that applies them.
 type AppliedOnce = OnceCell<(Vec<Object>, Applied)>;
 
-/// A place that several cases share.
+/// An environment that several cases share.
 #[derive(Default)]
-struct Common {
-    /// Cases that have not given it back, begun or not.
+struct SharedEnvironment {
+    /// The number of cases that have not given it back, including those that have not begun.
     users: usize,
     target: Arc<OnceCell<Arc<dyn Target>>>,
     applied: Arc<AppliedOnce>,
     interventions: SharedInterventions,
 }
 
-/// The places of a run.
+/// The environments of a run.
 pub struct Places {
     provider: Arc<dyn Provider>,
-    common: Mutex<BTreeMap<Deployment, Common>>,
-    /// Cases that have a cluster for themselves and have not given it back, begun or not.
-    disturbing: AtomicUsize,
+    shared: Mutex<BTreeMap<SharingKey, SharedEnvironment>>,
+    /// The number of unfinished cases that need the cluster for themselves, including those that
+    /// have not begun.
+    disruptive_cases: AtomicUsize,
 }
 
 impl Places {
-    /// Places for these cases; each case gives back once, whether it has taken any or not.
+    /// Plans the environments for these cases. Call [`Self::give_back`] once for each case, even if
+    /// it has not taken an environment.
     #[must_use]
     pub fn of(provider: Arc<dyn Provider>, cases: &[Case]) -> Self {
-        let mut common: BTreeMap<Deployment, Common> = BTreeMap::new();
-        for deployment in cases.iter().filter_map(Deployment::of) {
-            common.entry(deployment).or_default().users += 1;
+        let mut shared: BTreeMap<SharingKey, SharedEnvironment> = BTreeMap::new();
+        for key in cases.iter().filter_map(SharingKey::for_case) {
+            shared.entry(key).or_default().users += 1;
         }
-        let disturbing = cases.iter().filter(|case| case.manner() == Manner::Disturbs).count();
-        Self { provider, common: Mutex::new(common), disturbing: AtomicUsize::new(disturbing) }
+
+        let disruptive = cases.iter().filter(|case| case.manner() == Manner::Disturbs).count();
+        Self {
+            provider,
+            shared: Mutex::new(shared),
+            disruptive_cases: AtomicUsize::new(disruptive),
+        }
     }
 
-    /// Whether a case that keeps its place keeps others waiting: on a cluster that all share, some
-    /// wait until nobody else has a place.
+    /// Whether keeping an environment would block other cases. On a shared cluster, a disruptive
+    /// case waits until no other environment exists.
     pub fn are_waited_for(&self) -> bool {
-        self.provider.is_shared() && self.disturbing.load(Ordering::Relaxed) > 0
+        self.provider.is_shared() && self.disruptive_cases.load(Ordering::Relaxed) > 0
     }
 
-    /// What anything may take there for which nobody gives a time.
+    /// Returns the timeout for anything that no manifest or feature gives a time for.
     #[must_use]
     pub fn patience(&self) -> Duration {
         self.provider.patience()
     }
 
-    /// Where a case runs.
+    /// Returns the environment of a case, and starts it if it does not exist yet.
     ///
     /// # Errors
-    /// [`TargetError`] when there is no place to be had.
+    /// [`TargetError`] if the environment cannot be created, or was already given back.
     pub async fn take(&self, case: &Case) -> Result<Arc<dyn Target>, TargetError> {
-        let Some(deployment) = Deployment::of(case) else {
-            return self.provider.start(&case.slug(), case.manner() == Manner::Disturbs).await;
-        };
-        let cell = self.common().get(&deployment).map(|common| Arc::clone(&common.target));
-        let cell = cell.ok_or_else(|| {
-            TargetError::Missing(format!("place of {}, which was given back", case.slug()))
-        })?;
         let name = case.slug();
+        let Some(key) = SharingKey::for_case(case) else {
+            return self.provider.start(&name, case.manner() == Manner::Disturbs).await;
+        };
+
+        let cell = self.lock_shared().get(&key).map(|shared| Arc::clone(&shared.target));
+        let Some(cell) = cell else {
+            return Err(TargetError::Missing(format!("place of {name}, which was given back")));
+        };
         cell.get_or_try_init(|| self.provider.start(&name, false)).await.cloned()
     }
 
-    /// What was applied in a place that the case shares, and what that came to: the first case
-    /// applies it for all, since to apply it again would undo what others have started there since.
-    /// `None` for a case that has a place of its own.
+    /// Returns the cell for the objects that were applied in the case's shared environment. `None`
+    /// for a case that has an environment of its own.
+    ///
+    /// The first case applies the objects for all. Applying them again would undo what other cases
+    /// have started since.
     pub fn applied(&self, case: &Case) -> Option<Arc<AppliedOnce>> {
-        let deployment = Deployment::of(case)?;
-        self.common().get(&deployment).map(|common| Arc::clone(&common.applied))
+        let key = SharingKey::for_case(case)?;
+        self.lock_shared().get(&key).map(|shared| Arc::clone(&shared.applied))
     }
 
-    /// The record of what is done to start the deployment of a case. Cases that share a place get
-    /// the same one.
+    /// Returns the record of the actions that were needed to start the deployment of a case. Cases
+    /// that share an environment get the same record.
     pub(crate) fn interventions(&self, case: &Case) -> SharedInterventions {
-        let Some(deployment) = Deployment::of(case) else { return Arc::default() };
-        self.common()
-            .get(&deployment)
-            .map(|common| Arc::clone(&common.interventions))
+        let Some(key) = SharingKey::for_case(case) else { return Arc::default() };
+        self.lock_shared()
+            .get(&key)
+            .map(|shared| Arc::clone(&shared.interventions))
             .unwrap_or_default()
     }
 
-    /// The case needs its place no more: what is its own goes down, what it shares when it was the
-    /// last.
+    /// Releases the environment of a case. It is removed unless other cases still share it.
     ///
     /// # Errors
-    /// Something of it stays.
+    /// Fails if a part of the environment is left behind.
     pub async fn give_back(
         &self,
         case: &Case,
         target: Option<Arc<dyn Target>>,
     ) -> Result<(), TargetError> {
         if case.manner() == Manner::Disturbs {
-            self.disturbing.fetch_sub(1, Ordering::Relaxed);
+            self.disruptive_cases.fetch_sub(1, Ordering::Relaxed);
         }
-        let target = match Deployment::of(case) {
+
+        let unused_target = match SharingKey::for_case(case) {
             None => target,
-            Some(deployment) => self.left_by_the_last(&deployment),
+            Some(key) => self.release_shared(&key),
         };
-        match target {
+        match unused_target {
             None => Ok(()),
             Some(target) => target.down().await,
         }
     }
 
-    fn left_by_the_last(&self, deployment: &Deployment) -> Option<Arc<dyn Target>> {
-        let mut all = self.common();
-        let common = all.get_mut(deployment)?;
-        common.users -= 1;
-        if common.users > 0 {
+    /// Counts one user less. Returns the target if it was started and this was its last user.
+    fn release_shared(&self, key: &SharingKey) -> Option<Arc<dyn Target>> {
+        let mut environments = self.lock_shared();
+        let environment = environments.get_mut(key)?;
+        environment.users -= 1;
+        if environment.users > 0 {
             return None;
         }
-        all.remove(deployment)?.target.get().cloned()
+        environments.remove(key)?.target.get().cloned()
     }
 
-    fn common(&self) -> MutexGuard<'_, BTreeMap<Deployment, Common>> {
-        self.common.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_shared(&self) -> MutexGuard<'_, BTreeMap<SharingKey, SharedEnvironment>> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The order in which cases begin, by their index, each with how much of a machine it takes.
+/// Returns the order in which the cases begin, as pairs of a case's index and its weight. The
+/// weight is the load that the case puts on the machine, in pods.
 ///
-/// Those that only read the files report first. Those that need a cluster for themselves follow,
-/// while there is nobody to wait for; then the long ones; those that share a place follow each
-/// other, so that nobody who waits for them keeps them from coming to an end. Of the others those
-/// that deploy more and take longer come first: a case that begins late ends late.
+/// 1. Cases that only read the files, so that they report first.
+/// 2. Cases that need the cluster for themselves, while there is no other case to wait for.
+/// 3. Long cases.
+/// 4. Cases that share an environment. They follow each other, so that no case that waits for the
+///    environment to end can keep them from finishing.
+/// 5. The rest. Those that deploy more and take longer come first: a late start means a late end.
 pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
     order_on(cases, false).await
 }
 
-/// The same. If the cluster can `remove_nodes`, the cases that need all of them come before those
-/// that do not.
+/// Like [`order`]. With `remove_nodes`, the cases that need all nodes come before the small ones.
 pub(crate) async fn order_on(cases: &[Case], remove_nodes: bool) -> Vec<(usize, usize)> {
-    let mut keyed = Vec::with_capacity(cases.len());
+    let mut keys = Vec::with_capacity(cases.len());
     for (index, case) in cases.iter().enumerate() {
-        let weight = case.subject.weight().await;
-        let weight =
-            if case.tests_one_redis() { weight.div_ceil(PODS_OF_AN_EVENT) } else { weight };
-        let deployment = Deployment::of(case);
-        let rank = match &deployment {
-            Some(_) => 2,
-            None if case.manner() == Manner::Disturbs => 0,
-            // A rollout waits for the probes of one pod after the other.
-            None if case.is_tagged("long")
-                || case
-                    .injected()
-                    .any(|event| event.traits().replacement == Some(Replacement::ByStrategy)) =>
-            {
-                1
-            }
-            None => 3,
-        };
-        let stage = match rank {
-            3 if case.reads_only_files() => 0,
-            // A shared place would keep a later case waiting that needs the cluster for itself.
-            2 => 2,
-            _ => 1 + u8::from(!remove_nodes || case.is_small().await),
-        };
-        // Events keep the order of their table.
-        let time = if case.is_generic() { Duration::ZERO } else { expected_time(case).await };
-        keyed.push(((stage, rank, Reverse(weight), deployment, Reverse(time)), (index, weight)));
+        keys.push(CaseOrderKey::new(index, case, remove_nodes).await);
     }
-    keyed.sort();
-    let mut order: Vec<(usize, usize)> = keyed.into_iter().map(|(_, case)| case).collect();
+    keys.sort();
+
+    let mut order = Vec::with_capacity(keys.len());
     let mut deployed = BTreeSet::new();
-    for (index, weight) in &mut order {
-        let case = &cases[*index];
-        if case.is_tagged(WAITS) {
-            *weight = 0;
-        } else if Deployment::of(case).is_some_and(|own| !deployed.insert(own)) {
-            // A case that shares a deployment takes nearly nothing.
-            *weight = 1;
+    for key in keys {
+        let Reverse(mut weight) = key.weight;
+        if cases[key.index].is_tagged(WAITS) {
+            weight = 0;
+        } else if let Some(sharing_key) = key.sharing_key {
+            let is_first_user = deployed.insert(sharing_key);
+            if !is_first_user {
+                // A case that joins an existing deployment adds almost no load.
+                weight = 1;
+            }
         }
+        order.push((key.index, weight));
     }
     order
 }
 
+/// Sorts cases by these fields, from first to last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct CaseOrderKey {
+    phase: CasePhase,
+    group: CaseGroup,
+    weight: Reverse<usize>,
+    sharing_key: Option<SharingKey>,
+    expected_time: Reverse<Duration>,
+    index: usize,
+}
+
+/// The phases of a run, in their order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum CasePhase {
+    ReadsOnlyFiles,
+    /// Cases that need all nodes. Used only if nodes can be removed afterwards.
+    NeedsAllNodes,
+    Main,
+}
+
+/// The groups of cases within a phase, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum CaseGroup {
+    Disruptive,
+    Long,
+    Shared,
+    Other,
+}
+
+impl CaseOrderKey {
+    async fn new(index: usize, case: &Case, remove_nodes: bool) -> Self {
+        let pods = case.subject.weight().await;
+        let weight = if case.tests_one_redis() { pods.div_ceil(PODS_OF_AN_EVENT) } else { pods };
+
+        let group = match case.manner() {
+            Manner::Looks => CaseGroup::Shared,
+            Manner::Disturbs => CaseGroup::Disruptive,
+            // A rollout waits for the probes of one pod after the other.
+            Manner::Changes if case.is_tagged("long") || case.rollout_count() > 0 => {
+                CaseGroup::Long
+            }
+            Manner::Changes => CaseGroup::Other,
+        };
+
+        let phase = if group == CaseGroup::Other && case.reads_only_files() {
+            CasePhase::ReadsOnlyFiles
+        } else if group == CaseGroup::Shared {
+            // Any earlier, a shared environment would block a later disruptive case.
+            CasePhase::Main
+        } else if remove_nodes && !case.is_small().await {
+            CasePhase::NeedsAllNodes
+        } else {
+            CasePhase::Main
+        };
+
+        // Events keep the order of their table.
+        let time = if case.is_generic() { Duration::ZERO } else { expected_time(case).await };
+
+        Self {
+            phase,
+            group,
+            weight: Reverse(weight),
+            sharing_key: SharingKey::for_case(case),
+            expected_time: Reverse(time),
+            index,
+        }
+    }
+}
+
 #[cfg(test)]
 impl Case {
-    /// The same with these steps, each with its keyword.
+    /// Returns the case with these steps. Each begins with its keyword.
     pub(crate) fn with_steps(self, steps: &[&str]) -> Self {
         use cucumber::gherkin::{Step, StepType};
         let step = |line: &&str| {

@@ -1,5 +1,8 @@
-//! What a run has learned about starting a system's manifests: which starts fail for certain, and
-//! which faults a copy has repaired.
+//! Records the attempts of a run to start the manifests of one system.
+//!
+//! Once a start is certain to fail, other scenarios need not wait for their own start to fail too.
+//! If a rule can repair the fault, the next round of scenarios runs on a repaired copy of the
+//! manifests.
 
 use crate::{
     manifest::{ManifestSet, Place},
@@ -14,13 +17,13 @@ use std::{
 };
 use tokio::sync::{Notify, watch};
 
-/// A crash that the files do not explain may be a race. It is certain once so many starts ended
-/// with it, and none succeeded.
-const SAME_CRASHES: usize = 3;
-/// Each repair can cost another start.
-const MOST_REPAIRS: usize = 5;
+/// A crash that the files do not explain may be a race. It is certain once this many starts have
+/// ended with it, and none has succeeded.
+const CRASHES_UNTIL_CERTAIN: usize = 3;
+/// Repairs are limited because each can cost another start.
+const MAX_REPAIRS: usize = 5;
 
-/// What two starts must have in common to end alike.
+/// Starts with the same key are expected to end alike.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StartKey {
     pub(crate) hashes: BTreeMap<String, String>,
@@ -31,61 +34,78 @@ pub(crate) struct StartKey {
 /// How a start failed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FailedStart {
-    /// The guarantee whose scenario saw it.
+    /// The guarantee whose scenario saw the failure.
     pub(crate) guarantee: String,
-    /// Empty if the failure has none.
+    /// Empty if the failure has no title.
     pub(crate) title: String,
     pub(crate) message: String,
     pub(crate) cause: Option<Cause>,
     pub(crate) places: Vec<Place>,
     pub(crate) findings: Vec<Finding>,
-    /// The files show the fault, so no other start can do better.
+    /// Whether the files show the fault, so that no other start can do better.
     pub(crate) is_written: bool,
 }
 
+impl FailedStart {
+    fn has_cause(&self, crash: &Cause) -> bool {
+        self.cause.as_ref().is_some_and(|cause| cause.text == crash.text)
+    }
+}
+
+/// The outcomes of all starts with the same key.
 #[derive(Debug, Default)]
-struct Tries {
+struct StartAttempts {
     has_succeeded: bool,
     failed: Vec<FailedStart>,
 }
 
-impl Tries {
+impl StartAttempts {
+    /// Returns a failure that every further start would repeat, if one is known.
     fn certain_failure(&self) -> Option<&FailedStart> {
-        let crash = |start: &FailedStart| start.cause.as_ref().map(|cause| cause.text.clone());
-        let is_repeated = |start: &FailedStart| {
-            start.cause.is_some()
-                && self.failed.iter().filter(|other| crash(other) == crash(start)).count()
-                    >= SAME_CRASHES
-        };
-        self.failed
-            .iter()
-            .find(|start| !self.has_succeeded && (start.is_written || is_repeated(start)))
+        if self.has_succeeded {
+            return None;
+        }
+        self.failed.iter().find(|start| start.is_written || self.is_repeated(start))
+    }
+
+    fn is_repeated(&self, start: &FailedStart) -> bool {
+        let Some(crash) = &start.cause else { return false };
+        let same_crashes = self.failed.iter().filter(|other| other.has_cause(crash)).count();
+        same_crashes >= CRASHES_UNTIL_CERTAIN
     }
 }
 
 #[derive(Debug)]
-struct Repair {
+struct ProposedRepair {
+    /// The fault that is repaired.
     finding: Finding,
+    /// How the repair moves the lines of the files.
     shifts: Vec<Shift>,
 }
 
 #[derive(Debug, Default)]
-struct Repairs {
+struct RepairHistory {
     are_allowed: bool,
-    all: Vec<Repair>,
-    /// How many of them scenarios use. It grows only while none runs, because some share a
-    /// deployment.
-    adopted: usize,
+    proposed: Vec<ProposedRepair>,
+    /// How many of the proposed repairs scenarios use. It grows only while no scenario runs,
+    /// because some share a deployment.
+    adopted_count: usize,
 }
 
-/// The starts of one system.
+impl RepairHistory {
+    fn adopted(&self) -> &[ProposedRepair] {
+        &self.proposed[..self.adopted_count]
+    }
+}
+
+/// The starts of one system, and the repairs that they led to.
 #[derive(Debug, Default)]
 pub(crate) struct Starts {
-    tries: watch::Sender<BTreeMap<StartKey, Tries>>,
-    repairs: Mutex<Repairs>,
+    attempts: watch::Sender<BTreeMap<StartKey, StartAttempts>>,
+    repairs: Mutex<RepairHistory>,
     repair_proposed: Notify,
-    /// Errors that no scenario may report, because it failed by another fault. Each has the cause
-    /// with which a scenario would report it.
+    /// Errors that may go unreported, because the scenarios failed by another fault. Each has the
+    /// cause with which a scenario would report it.
     errors: Mutex<Vec<(Finding, Option<Cause>)>>,
 }
 
@@ -95,33 +115,33 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Starts {
     pub(crate) fn record_success(&self, key: StartKey) {
-        self.tries.send_modify(|tries| tries.entry(key).or_default().has_succeeded = true);
+        self.attempts.send_modify(|attempts| attempts.entry(key).or_default().has_succeeded = true);
     }
 
     pub(crate) fn record_failure(&self, key: StartKey, failed: FailedStart) {
-        self.tries.send_modify(|tries| tries.entry(key).or_default().failed.push(failed));
+        self.attempts.send_modify(|attempts| attempts.entry(key).or_default().failed.push(failed));
     }
 
-    /// Returns once it is certain that such a start fails, which may be never.
+    /// Waits until a start with this key is certain to fail, which may be never.
     pub(crate) async fn certain_failure(&self, key: &StartKey) -> FailedStart {
-        let mut tries = self.tries.subscribe();
+        let mut attempts = self.attempts.subscribe();
         loop {
-            let known =
-                tries.borrow_and_update().get(key).and_then(Tries::certain_failure).cloned();
-            if let Some(failed) = known {
-                return failed;
+            let failure = attempts
+                .borrow_and_update()
+                .get(key)
+                .and_then(StartAttempts::certain_failure)
+                .cloned();
+            if let Some(failure) = failure {
+                return failure;
             }
-            if tries.changed().await.is_err() {
+            if attempts.changed().await.is_err() {
                 return std::future::pending().await;
             }
         }
     }
 
     pub(crate) fn record_error(&self, finding: Finding, cause: Option<Cause>) {
-        let finding = Finding {
-            place: finding.place.clone().map(|place| self.original_place(place)),
-            ..finding
-        };
+        let finding = self.with_original_place(finding);
         lock(&self.errors).push((finding, cause));
     }
 
@@ -129,7 +149,7 @@ impl Starts {
         lock(&self.errors).clone()
     }
 
-    /// The caller must report each of [`Self::repaired_faults`] as an error.
+    /// Turns repairs on. The caller must report each of [`Self::repaired_faults`] as an error.
     pub(crate) fn allow_repairs(&self) {
         lock(&self.repairs).are_allowed = true;
     }
@@ -137,35 +157,30 @@ impl Starts {
     /// Keeps the repair of this finding for the next round, if its rule knows one that fits the
     /// manifests.
     pub(crate) fn propose_repair(&self, manifests: &Arc<ManifestSet>, finding: &Finding) {
-        let finding = Finding {
-            place: finding.place.clone().map(|place| self.original_place(place)),
-            ..finding.clone()
-        };
+        let finding = self.with_original_place(finding.clone());
+
         let mut repairs = lock(&self.repairs);
-        // A repair that has not helped may have moved the finding to another line.
-        let advice = |finding: &Finding| finding.fix.as_ref().map(|fix| fix.text.clone());
-        let is_same = |known: &Finding| {
-            known.has_cause_of(&finding)
-                && (known.place == finding.place || advice(known) == advice(&finding))
-        };
-        let is_known = repairs.all.iter().any(|known| is_same(&known.finding));
-        if !repairs.are_allowed || is_known || repairs.all.len() >= MOST_REPAIRS {
+        let is_known = repairs.proposed.iter().any(|known| is_same_fault(&known.finding, &finding));
+        let is_at_limit = repairs.proposed.len() >= MAX_REPAIRS;
+        if !repairs.are_allowed || is_known || is_at_limit {
             return;
         }
-        let before = with_repairs(Arc::clone(manifests), &repairs.all);
+
+        let before = with_repairs(Arc::clone(manifests), &repairs.proposed);
         if let Some(after) = rules::repaired(&before, &finding) {
-            repairs.all.push(Repair { finding, shifts: Shift::between(&before, &after) });
+            let shifts = Shift::between(&before, &after);
+            repairs.proposed.push(ProposedRepair { finding, shifts });
             self.repair_proposed.notify_waiters();
         }
     }
 
-    /// Whether the next round gets another copy than this one.
+    /// Whether repairs were proposed that the current round does not use yet.
     pub(crate) fn has_new_repairs(&self) -> bool {
         let repairs = lock(&self.repairs);
-        repairs.all.len() > repairs.adopted
+        repairs.proposed.len() > repairs.adopted_count
     }
 
-    /// Returns once that is so, which may be never.
+    /// Waits until [`Self::has_new_repairs`] is true, which may be never.
     pub(crate) async fn new_repair(&self) {
         let proposed = self.repair_proposed.notified();
         if !self.has_new_repairs() {
@@ -173,55 +188,71 @@ impl Starts {
         }
     }
 
-    /// Call it between two rounds.
+    /// Makes scenarios use all proposed repairs. Call it between two rounds.
     pub(crate) fn adopt_repairs(&self) {
         let mut repairs = lock(&self.repairs);
-        repairs.adopted = repairs.all.len();
+        repairs.adopted_count = repairs.proposed.len();
     }
 
-    /// The set with the adopted repairs that fit it.
+    /// Returns the set with the adopted repairs that fit it.
     pub(crate) fn repaired(&self, set: Arc<ManifestSet>) -> Arc<ManifestSet> {
         let repairs = lock(&self.repairs);
-        with_repairs(set, &repairs.all[..repairs.adopted])
+        with_repairs(set, repairs.adopted())
     }
 
-    /// The faults that the copy of this round does not have.
+    /// Returns the faults that are repaired in the copy of this round.
     pub(crate) fn repaired_faults(&self) -> Vec<Finding> {
         let repairs = lock(&self.repairs);
-        repairs.all[..repairs.adopted].iter().map(|repair| repair.finding.clone()).collect()
+        repairs.adopted().iter().map(|repair| repair.finding.clone()).collect()
     }
 
-    /// Those of them that made an earlier start crash in this way.
+    /// Returns the repaired faults that made an earlier start end with this crash.
     pub(crate) fn repaired_faults_behind(&self, crash: &Cause) -> Vec<Finding> {
         let mut faults = self.repaired_faults();
-        let tries = self.tries.borrow();
-        let is_alike = |start: &&FailedStart| {
-            start.cause.as_ref().is_some_and(|cause| cause.text == crash.text)
-        };
-        let causes = tries
+
+        let attempts = self.attempts.borrow();
+        let crash_findings: Vec<&Finding> = attempts
             .values()
-            .flat_map(|tries| &tries.failed)
-            .filter(is_alike)
-            .flat_map(|start| &start.findings);
-        faults.retain(|fault| causes.clone().any(|cause| cause.has_cause_of(fault)));
+            .flat_map(|attempts| &attempts.failed)
+            .filter(|start| start.has_cause(crash))
+            .flat_map(|start| &start.findings)
+            .collect();
+
+        faults.retain(|fault| crash_findings.iter().any(|finding| finding.has_cause_of(fault)));
         faults
     }
 
-    /// The line in the user's files, for one of this round's copy.
-    pub(crate) fn original_place(&self, place: Place) -> Place {
+    /// Maps a location in the copy of this round back to the user's files.
+    pub(crate) fn original_place(&self, mut place: Place) -> Place {
         let repairs = lock(&self.repairs);
-        repairs.all[..repairs.adopted]
-            .iter()
-            .rev()
-            .flat_map(|repair| &repair.shifts)
-            .fold(place, |place, shift| shift.undo(place))
+        for repair in repairs.adopted().iter().rev() {
+            for shift in &repair.shifts {
+                place = shift.undo(place);
+            }
+        }
+        place
+    }
+
+    fn with_original_place(&self, mut finding: Finding) -> Finding {
+        finding.place = finding.place.map(|place| self.original_place(place));
+        finding
     }
 }
 
-fn with_repairs(set: Arc<ManifestSet>, repairs: &[Repair]) -> Arc<ManifestSet> {
-    repairs
-        .iter()
-        .fold(set, |set, repair| rules::repaired(&set, &repair.finding).map_or(set, Arc::new))
+fn is_same_fault(known: &Finding, new: &Finding) -> bool {
+    // A repair that has not helped may have moved the finding to another line.
+    let advice = |finding: &Finding| finding.fix.as_ref().map(|fix| fix.text.clone());
+    known.has_cause_of(new) && (known.place == new.place || advice(known) == advice(new))
+}
+
+/// Applies the repairs in their order, and skips those that do not fit.
+fn with_repairs(mut set: Arc<ManifestSet>, repairs: &[ProposedRepair]) -> Arc<ManifestSet> {
+    for repair in repairs {
+        if let Some(repaired) = rules::repaired(&set, &repair.finding) {
+            set = Arc::new(repaired);
+        }
+    }
+    set
 }
 
 #[cfg(test)]

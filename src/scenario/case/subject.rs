@@ -1,4 +1,7 @@
-//! What is tried: a system, its rendered manifests and their variants, each rendered once a run.
+//! The system under test, with its rendered manifests and their variants.
+//!
+//! All cases of a system share one [`Subject`]. It renders each path at most once per run, caches
+//! the analysis of the manifests, and collects what scenarios learn about them.
 
 use super::{sets::Sets, starts::Starts};
 use crate::{
@@ -21,29 +24,31 @@ use crate::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock, PoisonError},
+    sync::{Arc, MutexGuard, OnceLock, PoisonError},
 };
 use tokio::sync::{Mutex, OnceCell};
 
-/// A rendered set, or why there is none.
+/// Rendered manifests, or the error that rendering them gave.
 pub type Rendered = Result<Arc<ManifestSet>, Arc<ManifestError>>;
 
-/// What Redis needs of a rendered set, and what is left alone in one sentence.
+/// The objects that Redis needs, and a sentence on the unrelated objects if there are any.
 pub(super) type Needed = Result<(Arc<ManifestSet>, Option<String>), Arc<ManifestError>>;
+
+type LoadResult = Result<(ManifestSet, Releases), ManifestError>;
 
 /// A variant that a feature names, such as `emptydir`.
 #[derive(Clone, Debug)]
 pub enum Variant {
-    /// The config file has a variant of that name, or the tree an overlay.
+    /// The config file has a variant of that name, or the tree has an overlay.
     Overlay(PathBuf, Rendered),
-    /// The tree has none: the step makes it by a change of the set.
+    /// Neither exists, so the step derives the variant by editing the manifests.
     Derived,
 }
 
 /// An exporter that was seen to crash.
 #[derive(Clone, Debug)]
 pub(crate) struct Crash {
-    /// The hashes of the set in which it crashed; in another variant it may run.
+    /// The hashes of the manifests with which it crashed. It may run in another variant.
     pub(crate) manifests: BTreeMap<String, String>,
     pub(crate) exporter: WithoutProgram,
     pub(crate) cause: Cause,
@@ -53,72 +58,81 @@ pub(crate) struct Crash {
 /// How the first deployment of a Redis went. The scenario that deploys it holds the lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum FirstStart {
+    /// No deployment has finished yet.
     #[default]
     Open,
-    /// Each event needs its own deployment.
+    /// There is no failure to pass on: each event needs its own deployment.
     Done,
-    /// No master took writes. The row, the message and its lines hold for every event.
+    /// No master accepted writes. The result row, the message and its locations apply to every
+    /// event.
     Failed(Box<Survival>, String, Vec<Place>),
 }
 
-/// By the index of the Redis and the repetition.
+/// Keyed by the index of the Redis and the repetition.
 type FirstStarts = BTreeMap<(Option<usize>, usize), Arc<Mutex<FirstStart>>>;
 
 /// The manifests that run before an upgrade.
 #[derive(Clone, Debug)]
 pub(crate) struct OldManifests {
     pub(crate) path: PathBuf,
-    /// They hold their own version of the objects of `--with`.
+    /// Whether they hold their own version of the objects of `--with`.
     pub(crate) is_supplied: bool,
 }
 
-/// What a system has besides one path.
+/// The further paths and variants of a system that is more than one path.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Parts {
-    /// Its files in the order of `-f`, if it has several.
+    /// The system's files in the order of `-f`, if it has several.
     pub(crate) paths: Vec<PathBuf>,
-    /// Those of the config file, each as a system without features.
+    /// The variants in the config file, each as a system without features.
     pub(crate) variants: BTreeMap<String, Arc<Subject>>,
-    /// It is such a variant.
+    /// Whether the system is itself such a variant.
     pub(crate) is_variant: bool,
-    /// Several paths form it, and it is named after one of them.
+    /// Whether several paths form the system, and it is named after one of them.
     pub(crate) is_joined: bool,
 }
 
-/// A system whose manifests are rendered at most once.
+/// A system under test. Its manifests are rendered at most once.
 #[derive(Debug)]
 pub struct Subject {
-    /// The system.
+    /// The system's name, features and paths.
     pub system: System,
-    /// What the config file says about its servers and images.
+    /// The config file, which describes the system's servers and images.
     pub(crate) config: Config,
-    /// How its manifests are read, and what they and its features may reach.
+    /// How the manifests are read, and what they and the features may access.
     pub(crate) options: LoadOptions,
-    /// Manifests that supply what the system's own do not contain, such as Secrets.
+    /// The paths of `--with`. They supply objects that the system lacks, such as Secrets.
     with: Vec<PathBuf>,
     pub(crate) parts: Parts,
-    old: Option<OldManifests>,
+    upgrade_from: Option<OldManifests>,
+    run_applications: Option<RunApplications>,
+
+    /// The system's manifests together with the objects of `--with`.
     supplied: OnceCell<Rendered>,
+    /// Every path that was rendered so far.
     rendered: Mutex<BTreeMap<PathBuf, Rendered>>,
     releases: OnceLock<Arc<Releases>>,
-    /// Replaces the list of `releases`, once operators have run.
+    /// Replaces the list of untested Redis in `releases`, once operators have run.
     untested: Option<Vec<Untested>>,
+
+    // Recorded while scenarios run.
     remarks: std::sync::Mutex<BTreeSet<String>>,
     crashes: std::sync::Mutex<Vec<Crash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
     pub(crate) starts: Starts,
+
+    // Computed from the manifests on first use.
     predictions: OnceCell<Vec<Finding>>,
     weight: OnceCell<usize>,
     needed: OnceCell<Needed>,
     applications: OnceCell<Arc<Applications>>,
-    run_applications: Option<RunApplications>,
     workers: OnceCell<Arc<Workers>>,
     /// Unset if each Redis has its own run of every event.
     pub(crate) sets: OnceLock<Sets>,
 }
 
 impl Subject {
-    /// Nothing is rendered yet. `with` supplies what the system's own manifests do not contain.
+    /// Creates a subject without rendering anything. `with` holds the paths of `--with`.
     pub(crate) fn configured(
         system: System,
         with: Vec<PathBuf>,
@@ -135,19 +149,21 @@ impl Subject {
         })
     }
 
-    /// The same system with these sets in place of what its files hold.
+    /// Returns the same system with these manifests in place of the contents of its files.
     pub(super) fn with_sets(
         &self,
         set: ManifestSet,
         old_set: Option<ManifestSet>,
         untested: Vec<Untested>,
     ) -> Arc<Self> {
-        let old = self.old.clone().map(|old| OldManifests { is_supplied: true, ..old });
-        let rendered = old
-            .iter()
-            .zip(old_set)
-            .map(|(old, set)| (old.path.clone(), Ok(Arc::new(set))))
-            .collect();
+        let old = self.upgrade_from.clone().map(|old| OldManifests { is_supplied: true, ..old });
+        let mut rendered: BTreeMap<PathBuf, Rendered> = BTreeMap::new();
+        if let Some(old) = &old
+            && let Some(old_set) = old_set
+        {
+            rendered.insert(old.path.clone(), Ok(Arc::new(old_set)));
+        }
+
         Arc::new(Self {
             supplied: OnceCell::from(Ok(Arc::new(set))),
             rendered: Mutex::new(rendered),
@@ -180,7 +196,7 @@ impl Subject {
             options,
             with,
             parts: Parts::default(),
-            old,
+            upgrade_from: old,
             supplied: OnceCell::new(),
             rendered: Mutex::default(),
             releases: OnceLock::new(),
@@ -198,286 +214,280 @@ impl Subject {
         }
     }
 
-    /// Something that the reader must know of the system as a whole; said once, however many
-    /// scenarios see it.
+    /// Adds a remark about the whole system to the report. It appears once, however many scenarios
+    /// add it.
     pub fn remark(&self, remark: impl Into<String>) {
-        self.remarks.lock().unwrap_or_else(PoisonError::into_inner).insert(remark.into());
+        lock(&self.remarks).insert(remark.into());
     }
 
-    /// All of these.
+    /// Returns the remarks that were added, sorted.
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
-        self.remarks.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        lock(&self.remarks).iter().cloned().collect()
     }
 
     /// Remembers a crash, so that later scenarios can leave the exporter out.
     pub(crate) fn record_crash(&self, crash: Crash) {
-        let mut crashes = self.crashes.lock().unwrap_or_else(PoisonError::into_inner);
-        if !crashes
+        let mut crashes = lock(&self.crashes);
+        let is_known = crashes
             .iter()
-            .any(|known| (&known.manifests, &known.exporter) == (&crash.manifests, &crash.exporter))
-        {
+            .any(|known| known.manifests == crash.manifests && known.exporter == crash.exporter);
+        if !is_known {
             crashes.push(crash);
         }
     }
 
+    pub(crate) fn crashes(&self) -> Vec<Crash> {
+        lock(&self.crashes).clone()
+    }
+
+    /// Returns the state of the first deployment of this Redis in this repetition.
     pub(crate) fn first_start(
         &self,
         redis: Option<usize>,
         repetition: usize,
     ) -> Arc<Mutex<FirstStart>> {
-        Arc::clone(
-            self.first_starts
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .entry((redis, repetition))
-                .or_default(),
-        )
+        let mut first_starts = lock(&self.first_starts);
+        Arc::clone(first_starts.entry((redis, repetition)).or_default())
     }
 
-    /// The crashes that were recorded.
-    pub(crate) fn crashes(&self) -> Vec<Crash> {
-        self.crashes.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// The set that is applied.
+    /// Returns the manifests that are applied: the system's own, with the objects of `--with`.
     pub async fn manifests(&self) -> Rendered {
-        self.supplied
-            .get_or_init(|| async { self.supply(self.render(&self.system.manifests).await?).await })
-            .await
-            .clone()
+        let rendered = self.supplied.get_or_init(|| async {
+            let own = self.render(&self.system.manifests).await?;
+            self.supply(own).await
+        });
+        rendered.await.clone()
     }
 
-    /// The set with the objects of `--with`. They replace those of the same name, unless the set is
-    /// a variant that changes them.
+    /// Adds the objects of `--with` to a set. They replace objects of the same name, unless the set
+    /// is a variant that changes those objects.
     pub(crate) async fn supply(&self, set: Arc<ManifestSet>) -> Rendered {
         if self.with.is_empty() {
             return Ok(set);
         }
-        let (base, mut supplied) =
-            (self.render(&self.system.manifests).await?, set.as_ref().clone());
+
+        let base = self.render(&self.system.manifests).await?;
+        let mut supplied = set.as_ref().clone();
         for path in &self.with {
-            for object in &self.render_beside(path, &set).await?.objects {
+            let additions = self.render_with_path(path, &set).await?;
+            for object in &additions.objects {
                 let key = object.key();
-                if set
-                    .get(&key)
-                    .zip(base.get(&key))
-                    .is_some_and(|(variant, base)| variant.json != base.json)
+                if let Some(in_variant) = set.get(&key)
+                    && let Some(in_base) = base.get(&key)
+                    && in_variant.json != in_base.json
                 {
                     continue;
                 }
-                match supplied.objects.iter_mut().find(|known| known.key() == key) {
-                    Some(known) => *known = object.clone(),
+                match supplied.objects.iter_mut().find(|existing| existing.key() == key) {
+                    Some(existing) => *existing = object.clone(),
                     None => supplied.objects.push(object.clone()),
                 }
             }
         }
+
         self.infer_namespace(&mut supplied);
         Ok(Arc::new(supplied))
     }
 
-    /// The objects of a path of `--with`. Those without a namespace get the one that was inferred
-    /// for the set.
-    async fn render_beside(&self, path: &Path, set: &ManifestSet) -> Rendered {
-        let mut with = self.render(path).await?;
+    /// Renders a path of `--with`. Objects without a namespace get the one that was inferred for
+    /// `set`.
+    async fn render_with_path(&self, path: &Path, set: &ManifestSet) -> Rendered {
+        let mut additions = self.render(path).await?;
         if let Some((namespace, evidence)) = set.inferred_namespace() {
-            for object in &mut Arc::make_mut(&mut with).objects {
+            for object in &mut Arc::make_mut(&mut additions).objects {
                 object.assume_namespace(namespace, evidence);
             }
         }
-        Ok(with)
+        Ok(additions)
     }
 
-    /// Infers the namespace of a set with the objects of `--with`: the host names may be in a
-    /// supplied ConfigMap.
+    /// Infers the namespace of a set that includes the objects of `--with`: the host names may be
+    /// in a supplied ConfigMap.
     fn infer_namespace(&self, set: &mut ManifestSet) {
-        let has_releases = self
-            .releases()
-            .is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
-        if !self.with.is_empty() && !has_releases && self.options.charts.namespace.is_none() {
-            set.infer_namespace(self.releases().is_some_and(|releases| releases.is_kustomized));
+        let releases = self.releases();
+        let has_releases =
+            releases.is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
+        if self.with.is_empty() || has_releases || self.options.charts.namespace.is_some() {
+            return;
         }
+        set.infer_namespace(releases.is_some_and(|releases| releases.is_kustomized));
     }
 
-    /// Of the set that is applied what its Redis needs, and what has nothing to do with it in one
-    /// sentence.
+    /// Returns the applied objects that Redis needs, and a sentence on the unrelated objects if
+    /// there are any.
     pub async fn needed(&self) -> Needed {
         let needed = self.needed.get_or_init(|| async {
             let set = self.manifests().await?;
-            let (roles, applications) = (Roles::of(&set), self.applications().await);
+            let roles = Roles::of(&set);
+            let applications = self.applications().await;
             Ok((Arc::new(set.relevant(&roles).set), applications.unrelated(&set, &roles)))
         });
         needed.await.clone()
     }
 
-    /// Whether it has a Redis that only a running operator makes, or that one has made.
+    /// Whether the system has a Redis that an operator must create, or has already created.
     pub(crate) fn needs_operator(&self) -> bool {
         self.untested.is_some() || self.untested().iter().any(|untested| untested.needs_operator)
     }
 
+    /// Whether the user asked to run applications.
     pub(crate) fn runs_applications(&self) -> bool {
         self.run_applications.is_some()
     }
 
+    /// Whether the user asked to run specific applications, by name.
     pub(crate) fn names_applications(&self) -> bool {
         self.run_applications.as_ref().is_some_and(|request| !request.names.is_empty())
     }
 
-    /// The applications that the user lets run; none if the set cannot be read.
+    /// Returns the applications that the user allows to run; none if the manifests cannot be read.
     pub(crate) async fn workers(&self) -> Arc<Workers> {
-        let find = async || {
-            Some(Workers::find(
-                self.manifests().await.ok()?.as_ref(),
-                self.run_applications.as_ref()?,
-            ))
-        };
-        Arc::clone(
-            self.workers.get_or_init(async || Arc::new(find().await.unwrap_or_default())).await,
-        )
+        Arc::clone(self.workers.get_or_init(|| self.find_workers()).await)
     }
 
-    /// The applications of the whole set; none if it cannot be read.
+    async fn find_workers(&self) -> Arc<Workers> {
+        let Ok(set) = self.manifests().await else { return Arc::default() };
+        let Some(request) = &self.run_applications else { return Arc::default() };
+        Arc::new(Workers::find(&set, request))
+    }
+
+    /// Returns all applications in the manifests; none if the manifests cannot be read.
     pub(crate) async fn applications(&self) -> Arc<Applications> {
-        let read = async || {
-            Arc::new(
-                self.manifests().await.map(|set| Applications::of_set(&set)).unwrap_or_default(),
-            )
-        };
-        Arc::clone(self.applications.get_or_init(read).await)
+        Arc::clone(self.applications.get_or_init(|| self.find_applications()).await)
     }
 
-    /// What `check` finds in the set that is applied; nothing if it cannot be read.
+    async fn find_applications(&self) -> Arc<Applications> {
+        let Ok(set) = self.manifests().await else { return Arc::default() };
+        Arc::new(Applications::of_set(&set))
+    }
+
+    /// Returns the findings of `check` for the applied manifests; none if they cannot be read.
     pub(crate) async fn predictions(&self) -> &[Finding] {
-        let predict = async || {
-            let (Ok(set), applications) = (self.manifests().await, self.applications().await)
-            else {
-                return Vec::new();
-            };
-            rules::check(&Index::of(&set), &Roles::of(&set), |redis| {
-                self.config.usage(&applications, redis)
-            })
-        };
-        self.predictions.get_or_init(predict).await
+        self.predictions.get_or_init(|| self.check_manifests()).await
     }
 
-    /// The set that is applied, for advice to be tried on; `None` if it cannot be read.
+    async fn check_manifests(&self) -> Vec<Finding> {
+        let Ok(set) = self.manifests().await else { return Vec::new() };
+        let applications = self.applications().await;
+        rules::check(&Index::of(&set), &Roles::of(&set), |redis| {
+            self.config.usage(&applications, redis)
+        })
+    }
+
+    /// Returns the applied manifests in the form in which suggested fixes are tried on them. `None`
+    /// if they cannot be read.
     pub(crate) async fn reader(&self, redactor: &Redactor) -> Option<rules::Reader> {
-        let (set, applications) = (self.manifests().await.ok()?, self.applications().await);
-        let (name, releases) =
-            (self.system.name.clone(), self.releases.get().cloned().unwrap_or_default());
+        let set = self.manifests().await.ok()?;
+        let applications = self.applications().await;
         Some(rules::Reader {
-            name,
+            name: self.system.name.clone(),
             roles: Roles::of(&set),
             set,
             applications,
-            releases,
+            releases: self.releases.get().cloned().unwrap_or_default(),
             redactor: redactor.clone(),
         })
     }
 
-    /// What Redis needs after an upgrade to the same manifests; `None` if that is [`Self::needed`].
-    /// It is empty if a chart refuses: the event `upgrade` reports why.
+    /// Returns the objects that Redis needs after an upgrade to the same manifests. `None` if they
+    /// are those of [`Self::needed`].
     pub(crate) async fn upgraded(&self) -> Option<ManifestSet> {
-        let set = self
-            .upgraded_over(self.manifests().await.ok()?.as_ref())
-            .await
-            .transpose()?
-            .unwrap_or_default();
-        Some(set.relevant(&Roles::of(&set)).set)
+        let current = self.manifests().await.ok()?;
+        let upgraded = match self.upgraded_over(&current).await {
+            Ok(upgraded) => upgraded?,
+            // A chart refuses the upgrade. The event `upgrade` reports why.
+            Err(_) => ManifestSet::default(),
+        };
+        Some(upgraded.relevant(&Roles::of(&upgraded)).set)
     }
 
-    /// The whole set as an upgrade over `old` applies it; `None` if that is [`Self::manifests`].
+    /// Returns all objects as an upgrade over `old` applies them. `None` if they are those of
+    /// [`Self::manifests`].
     pub(crate) async fn upgraded_over(
         &self,
         old: &ManifestSet,
     ) -> Result<Option<ManifestSet>, String> {
-        let (Ok(set), Ok((needed, _)), Some(releases)) =
-            (self.manifests().await, self.needed().await, self.releases())
-        else {
-            return Ok(None);
-        };
+        let Ok(set) = self.manifests().await else { return Ok(None) };
+        let Ok((needed, _)) = self.needed().await else { return Ok(None) };
+        let Some(releases) = self.releases() else { return Ok(None) };
+
         let applications = self.applications().await;
-        let keys: BTreeSet<_> = needed
-            .objects
-            .iter()
-            .map(Object::key)
-            .chain(applications.client_objects(&set))
-            .collect();
+        let mut keys = applications.client_objects(&set);
+        keys.extend(needed.objects.iter().map(Object::key));
+
         Box::pin(releases.upgraded(&set, old, |object| keys.contains(&object.key()))).await
     }
 
-    /// What Redis needs of the manifests that run before an upgrade; `None` if none were named.
+    /// Returns the objects that Redis needs in the manifests from before an upgrade. `None` if the
+    /// user named no such manifests.
     pub(crate) async fn old(&self) -> Option<Rendered> {
-        Some(self.old_as_written().await?.map(|set| Arc::new(set.relevant(&Roles::of(&set)).set)))
+        let rendered = self.old_as_written().await?;
+        Some(rendered.map(|set| Arc::new(set.relevant(&Roles::of(&set)).set)))
     }
 
+    /// Like [`Self::old`], but returns all objects.
     pub(crate) async fn old_as_written(&self) -> Option<Result<ManifestSet, Arc<ManifestError>>> {
-        let OldManifests { path, is_supplied } = self.old.as_ref()?;
-        let whole = async {
-            let mut set = self.render(path).await?.as_ref().clone();
-            for path in self.with.iter().filter(|_| !is_supplied) {
-                let with = self.render_beside(path, &set).await?;
-                set.objects.retain(|object| with.get(&object.key()).is_none());
-                set.objects.extend(with.objects.iter().cloned());
-            }
-            self.infer_namespace(&mut set);
-            Ok(set)
-        };
-        Some(whole.await)
+        let old = self.upgrade_from.as_ref()?;
+        Some(self.render_old(old).await)
     }
 
-    /// Whether the set that is applied was made from a Docker Compose file.
+    async fn render_old(&self, old: &OldManifests) -> Result<ManifestSet, Arc<ManifestError>> {
+        let mut set = self.render(&old.path).await?.as_ref().clone();
+        if !old.is_supplied {
+            for path in &self.with {
+                let additions = self.render_with_path(path, &set).await?;
+                set.objects.retain(|object| additions.get(&object.key()).is_none());
+                set.objects.extend(additions.objects.iter().cloned());
+            }
+        }
+        self.infer_namespace(&mut set);
+        Ok(set)
+    }
+
+    /// Whether the applied manifests were made from a Docker Compose file.
     pub async fn is_of_compose(&self) -> bool {
         self.manifests().await.is_ok_and(|set| set.objects.iter().any(Object::is_of_compose))
     }
 
-    /// The Redis of the set that is applied, in its order, each by a name of its own; none where
-    /// the set cannot be read.
+    /// Returns a unique name for each Redis, in the order of the manifests. Empty if they cannot be
+    /// read.
     pub async fn redis(&self) -> Vec<String> {
         let Ok((set, _)) = self.needed().await else { return Vec::new() };
-        let all: Vec<ContainerId> =
+        let containers: Vec<ContainerId> =
             Roles::of(&set).redis.into_iter().map(|redis| redis.server.id).collect();
-        let several =
-            |id: &ContainerId| all.iter().filter(|other| other.workload == id.workload).count() > 1;
-        all.iter()
-            .map(|id| {
-                if several(id) {
-                    format!("{}, container {}", id.workload, id.name)
-                } else {
-                    id.workload.to_string()
-                }
-            })
-            .collect()
+        containers.iter().map(|id| unique_name(id, &containers)).collect()
     }
 
-    /// How many pods have Redis or a Sentinel, at least one: so much of a machine a scenario takes
-    /// that deploys it.
+    /// Returns the number of pods with Redis or a Sentinel, at least 1. It measures the load that a
+    /// deployment of the system puts on the machine.
     pub async fn weight(&self) -> usize {
-        *self.weight.get_or_init(|| self.weigh()).await
+        *self.weight.get_or_init(|| self.count_server_pods()).await
     }
 
-    async fn weigh(&self) -> usize {
+    async fn count_server_pods(&self) -> usize {
         let Ok((set, _)) = self.needed().await else { return 1 };
         let roles = Roles::of(&set);
-        // Several may be in the same pod.
-        let pods: BTreeMap<_, _> =
+
+        // Several servers may be in the same pod, so each workload counts once.
+        let replicas_by_workload: BTreeMap<_, _> =
             roles.servers().map(|server| (&server.id.workload, server.replicas)).collect();
-        let all: u64 = pods.into_values().map(|replicas| replicas.unwrap_or(1)).sum();
-        usize::try_from(all).unwrap_or(usize::MAX).max(1)
+        let pods: u64 =
+            replicas_by_workload.into_values().map(|replicas| replicas.unwrap_or(1)).sum();
+        usize::try_from(pods).unwrap_or(usize::MAX).max(1)
     }
 
-    /// Whether it is one release, chart or kustomization.
+    /// Whether the system is a single release, chart or kustomization.
     pub(crate) fn is_applied_at_once(&self) -> bool {
-        match self.releases().map_or(0, |releases| releases.declared.len()) {
-            0 => matches!(
-                Candidate::named(&self.system.manifests, &self.options).kind,
-                Kind::Chart | Kind::Kustomization
-            ),
-            releases => releases == 1,
+        let declared_releases = self.releases().map_or(0, |releases| releases.declared.len());
+        if declared_releases > 0 {
+            return declared_releases == 1;
         }
+        let kind = Candidate::named(&self.system.manifests, &self.options).kind;
+        matches!(kind, Kind::Chart | Kind::Kustomization)
     }
 
-    /// The paths of its manifests, as `verify` takes them.
+    /// Returns the paths of the manifests, as `verify` takes them.
     pub(crate) fn paths(&self) -> &[PathBuf] {
         if self.parts.paths.is_empty() {
             std::slice::from_ref(&self.system.manifests)
@@ -486,140 +496,144 @@ impl Subject {
         }
     }
 
-    /// Makes the secrets among its Helm values known, and those of its variants, as far as they are
-    /// rendered.
+    /// Registers the secrets in the system's Helm values, custom features and variants with the
+    /// redactor. Releases are included only if they are already rendered.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         self.options.charts.teach_secrets(redactor, self.options.root());
         if self.config.systems.own.contains_key(&self.system.name) {
-            self.system.documents.iter().for_each(|document| document.teach_secrets(redactor));
+            for document in &self.system.documents {
+                document.teach_secrets(redactor);
+            }
         }
-        self.releases().into_iter().for_each(|releases| releases.teach_secrets(redactor));
-        self.parts.variants.values().for_each(|variant| variant.teach_secrets(redactor));
+        if let Some(releases) = self.releases() {
+            releases.teach_secrets(redactor);
+        }
+        for variant in self.parts.variants.values() {
+            variant.teach_secrets(redactor);
+        }
     }
 
-    /// The variants of the config file, and the overlays of the tree.
+    /// Returns the sorted names of the variants in the config file and the overlays in the tree.
     pub(crate) fn variant_names(&self) -> Vec<String> {
-        let folders = self
-            .system
-            .tree
-            .join("overlays")
-            .under(self.options.root())
-            .read_dir()
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter(|entry| entry.path().is_dir());
-        let overlays = folders.map(|entry| entry.file_name().to_string_lossy().into_owned());
-        self.parts
-            .variants
-            .keys()
-            .cloned()
-            .chain(overlays)
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .collect()
+        let mut names: BTreeSet<String> = self.parts.variants.keys().cloned().collect();
+
+        let overlays = self.system.tree.join("overlays");
+        if let Ok(entries) = overlays.under(self.options.root()).read_dir() {
+            let folders = entries.flatten().filter(|entry| entry.path().is_dir());
+            names.extend(folders.map(|entry| entry.file_name().to_string_lossy().into_owned()));
+        }
+        names.into_iter().collect()
     }
 
-    /// The variant of that name in the config file, or else the overlay, if the tree has one.
+    /// Looks up a variant: first in the config file, then among the overlays of the tree. The name
+    /// `compose` also finds a Compose file near the manifests.
     pub async fn variant(&self, name: &str) -> Variant {
         if let Some(variant) = self.parts.variants.get(name) {
             return Variant::Overlay(variant.system.manifests.clone(), variant.manifests().await);
         }
+
         let overlay = self.system.tree.join("overlays").join(name);
         if overlay.under(self.options.root()).is_dir() {
-            let rendered = async { self.supply(self.render_overlay(&overlay).await?).await }.await;
+            let rendered = match self.render_overlay(&overlay).await {
+                Ok(set) => self.supply(set).await,
+                Err(error) => Err(error),
+            };
             return Variant::Overlay(overlay, rendered);
         }
-        let compose = if name == "compose" { self.compose_project().await } else { None };
-        compose.unwrap_or(Variant::Derived)
+
+        if name == "compose"
+            && let Some(project) = self.compose_project().await
+        {
+            return project;
+        }
+        Variant::Derived
     }
 
-    /// An overlay on manifests that were repaired gets the same repairs, and no other.
+    /// Renders an overlay. If the base manifests had to be repaired to build, the overlay gets the
+    /// same repairs, but no others.
     async fn render_overlay(&self, path: &Path) -> Rendered {
         let rendered = self.render(path).await;
         if rendered.is_ok() || self.build_repairs().is_empty() {
             return rendered;
         }
-        let is_reported = |repair: &BuildRepair| {
-            self.build_repairs().iter().any(|known| known.place == repair.place)
-        };
-        let options = &self.options;
-        let loaded = Box::pin(async {
-            Candidate::named(path, options)
-                .load(options)
-                .await
-                .repaired(OnBuildError::RepairCopy, options)
-                .await
-        })
-        .await
-        .loaded;
-        if loaded.as_ref().is_ok_and(|(_, releases)| releases.repaired.iter().all(is_reported)) {
+
+        let loaded = Box::pin(self.load_repaired_copy(path)).await;
+        if let Ok((_, releases)) = &loaded
+            && releases.repaired.iter().all(|repair| self.has_build_repair(repair))
+        {
             self.take(path, loaded).await;
         }
         self.render(path).await
     }
 
-    /// The errors that the copy of the manifests, on which scenarios run, does not have. Empty if
-    /// they run on the user's own.
-    pub(crate) fn repaired_errors(&self) -> Vec<Finding> {
-        let of_start = self.starts.repaired_faults().into_iter().map(rules::repaired_in_copy);
-        self.build_repairs().iter().map(rules::repaired_build).chain(of_start).collect()
+    async fn load_repaired_copy(&self, path: &Path) -> LoadResult {
+        let options = &self.options;
+        let deployment = Candidate::named(path, options).load(options).await;
+        deployment.repaired(OnBuildError::RepairCopy, options).await.loaded
     }
 
-    /// What was changed in a copy of the manifests to make them build.
+    fn has_build_repair(&self, repair: &BuildRepair) -> bool {
+        self.build_repairs().iter().any(|known| known.place == repair.place)
+    }
+
+    /// Returns the errors that were repaired in the copy of the manifests on which scenarios run.
+    /// Empty if they run on the user's own files.
+    pub(crate) fn repaired_errors(&self) -> Vec<Finding> {
+        let start_errors = self.starts.repaired_faults().into_iter().map(rules::repaired_in_copy);
+        let build_errors = self.build_repairs().iter().map(rules::repaired_build);
+        build_errors.chain(start_errors).collect()
+    }
+
+    /// Returns the changes that were made in a copy of the manifests so that they build.
     pub(crate) fn build_repairs(&self) -> &[BuildRepair] {
         self.releases().map_or(&[], |releases| &releases.repaired)
     }
 
-    /// The Compose file beside the manifests. Services that it builds run the images of the
-    /// manifests.
+    /// Loads the Compose file near the manifests, if there is one. Services that it would build run
+    /// the images of the manifests.
     async fn compose_project(&self) -> Option<Variant> {
         let root = self.options.root();
         let folder = neighbourhood(&self.system.tree, root).into_iter().find(|folder| {
             folder.under(root).is_dir() && !compose::files_of(folder, root).is_empty()
         })?;
+
         let set = self.manifests().await.unwrap_or_default();
-        let mut images = BTreeMap::new();
-        for container in set.workloads().flat_map(|workload| workload.containers()) {
-            images.extend(
-                container
-                    .ports()
-                    .into_iter()
-                    .filter_map(|port| Some((port, container.json["image"].as_str()?.to_owned()))),
-            );
-        }
-        let project =
-            compose::load(&compose::files_of(&folder, root), &images, &self.options.trust)
-                .transpose()?;
-        Some(Variant::Overlay(folder, project.map(|(set, _)| Arc::new(set)).map_err(Arc::new)))
+        let images = images_by_port(&set);
+        let files = compose::files_of(&folder, root);
+        let project = compose::load(&files, &images, &self.options.trust).transpose()?;
+
+        let rendered = project.map(|(set, _)| Arc::new(set)).map_err(Arc::new);
+        Some(Variant::Overlay(folder, rendered))
     }
 
-    /// What became of the releases of the system's manifests, once they are rendered.
+    /// Returns the Helm releases of the system. `None` until its manifests are rendered.
     pub(crate) fn releases(&self) -> Option<&Releases> {
         self.releases.get().map(Arc::as_ref)
     }
 
-    /// What may be a Redis and cannot run.
+    /// Returns the objects that may be a Redis but cannot be run.
     pub(crate) fn untested(&self) -> &[Untested] {
-        self.untested
-            .as_ref()
-            .or(self.releases().map(|releases| &releases.untested))
-            .map_or(&[], Vec::as_slice)
+        if let Some(untested) = &self.untested {
+            return untested;
+        }
+        self.releases().map_or(&[], |releases| &releases.untested)
     }
 
-    /// A set given by its path.
+    /// Renders the manifests at a path, or returns the result of an earlier call.
     pub async fn render(&self, path: &Path) -> Rendered {
         // Held while rendering: scenarios that want the same set wait for the one that renders it.
-        let mut rendered = self.rendered.lock().await;
-        if let Some(known) = rendered.get(path) {
-            return known.clone();
+        let mut cache = self.rendered.lock().await;
+        if let Some(cached) = cache.get(path) {
+            return cached.clone();
         }
-        let set = self.keep_releases(path, Box::pin(self.load(path)).await);
-        rendered.insert(path.to_path_buf(), set.clone());
-        set
+
+        let loaded = Box::pin(self.load(path)).await;
+        let rendered = self.keep_releases(path, loaded);
+        cache.insert(path.to_path_buf(), rendered.clone());
+        rendered
     }
 
-    async fn load(&self, path: &Path) -> Result<(ManifestSet, Releases), ManifestError> {
+    async fn load(&self, path: &Path) -> LoadResult {
         let options = &self.options;
         if path == self.system.manifests && self.paths().len() > 1 {
             return Candidate::of_paths(self.paths(), options).load(options).await.loaded;
@@ -627,33 +641,54 @@ impl Subject {
         ManifestSet::load_with_releases(path, options).await
     }
 
-    /// Takes what the inventory has loaded for a path.
-    pub(crate) async fn take(
-        &self,
-        path: &Path,
-        loaded: Result<(ManifestSet, Releases), ManifestError>,
-    ) {
-        self.rendered.lock().await.insert(path.to_owned(), self.keep_releases(path, loaded));
+    /// Caches manifests that were loaded elsewhere, so that the path is not rendered again.
+    pub(crate) async fn take(&self, path: &Path, loaded: LoadResult) {
+        let mut cache = self.rendered.lock().await;
+        cache.insert(path.to_owned(), self.keep_releases(path, loaded));
     }
 
-    fn keep_releases(
-        &self,
-        path: &Path,
-        loaded: Result<(ManifestSet, Releases), ManifestError>,
-    ) -> Rendered {
-        let has_other_forms = self.parts.is_variant || !self.parts.variants.is_empty();
+    /// Returns the loaded manifests, and stores their releases if the path is the system's own.
+    fn keep_releases(&self, path: &Path, loaded: LoadResult) -> Rendered {
+        let has_variants = self.parts.is_variant || !self.parts.variants.is_empty();
         let (set, releases) = match loaded {
-            // Values may turn off all that a chart has.
+            // Values may turn off every object of a chart.
             Err(ManifestError::Empty { .. })
-                if has_other_forms && Candidate::named(path, &self.options).kind == Kind::Chart =>
+                if has_variants && Candidate::named(path, &self.options).kind == Kind::Chart =>
             {
                 (ManifestSet::default(), Releases::default())
             }
             loaded => loaded.map_err(Arc::new)?,
         };
+
         if path == self.system.manifests {
             self.releases.get_or_init(|| Arc::new(releases));
         }
         Ok(Arc::new(set))
     }
+}
+
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Names a Redis by its workload, and also by its container if the workload has several.
+fn unique_name(id: &ContainerId, all_redis: &[ContainerId]) -> String {
+    let in_same_workload = all_redis.iter().filter(|other| other.workload == id.workload).count();
+    if in_same_workload > 1 {
+        format!("{}, container {}", id.workload, id.name)
+    } else {
+        id.workload.to_string()
+    }
+}
+
+/// Maps each container port in the set to the image of its container.
+fn images_by_port(set: &ManifestSet) -> BTreeMap<u16, String> {
+    let mut images = BTreeMap::new();
+    for container in set.workloads().flat_map(|workload| workload.containers()) {
+        let Some(image) = container.json["image"].as_str() else { continue };
+        for port in container.ports() {
+            images.insert(port, image.to_owned());
+        }
+    }
+    images
 }

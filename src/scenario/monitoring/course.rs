@@ -1,45 +1,48 @@
-//! What Prometheus sees of a master, its replicas and the cache's client while one thing changes:
-//! the series that alerts are tested with.
+//! Simulates the time series with which alert rules are tested.
+//!
+//! A [`Course`] holds the series that Prometheus would scrape from a master, its replicas and the
+//! cache's client: ten minutes of one state, then an hour of another. Promtool evaluates the rules
+//! against these series.
 
 use super::{Sample, query::Labels};
 use crate::plan::built_in::BuiltIns;
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
-const OWN_METRIC: &str = "For any other metric write `When the metric \"NAME\" is 600` and `Then \
-                          the alert \"NAME\" fires within 5 minutes`";
+const OTHER_METRIC_HINT: &str = "For any other metric write `When the metric \"NAME\" is 600` and \
+                                 `Then the alert \"NAME\" fires within 5 minutes`";
 
-/// Something with a threshold, in the words and the unit of features.
+/// A quantity for which an alert has a threshold, in the unit that features use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
     /// Percent of `maxmemory`.
     Memory,
     /// Milliseconds that a command takes on average.
     Latency,
-    /// Clients that are connected.
+    /// Connected clients.
     Connections,
-    /// Connections that are refused in a minute.
+    /// Rejected connections per minute.
     Rejections,
-    /// Keys that are evicted in a second.
+    /// Evicted keys per second.
     Evictions,
     /// MiB that a replica lags behind its master.
     Lag,
-    /// Percent of what is asked of the cache.
+    /// Percent of reads that hit the cache.
     Hits,
 }
 
-/// Something that is well or not.
+/// A failure that can be simulated. Unlike a [`Measure`], it has no threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// The exporter runs, and its Redis does not answer.
+    /// The exporter runs, but its Redis does not answer.
     Silent,
-    /// Nobody answers the scrape.
+    /// The pod does not answer the scrape.
     Gone,
     /// A replica does not reach its master.
     Unlinked,
 }
 
 impl Measure {
-    /// Each one with the words that steps use for it.
+    /// Every measure, with the words that steps use for it.
     pub const ALL: [(&str, Self); 7] = [
         ("percent of maxmemory in use", Self::Memory),
         ("ms for a command", Self::Latency),
@@ -55,19 +58,16 @@ impl FromStr for Measure {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(
-            || {
-                format!(
-                    "nothing measures {words:?}; the run simulates: {}. {OWN_METRIC}",
-                    Self::ALL.map(|(known, _)| known).join(", ")
-                )
-            },
-        )
+        if let Some((_, measure)) = Self::ALL.into_iter().find(|(name, _)| *name == words) {
+            return Ok(measure);
+        }
+        let names = Self::ALL.map(|(name, _)| name).join(", ");
+        Err(format!("nothing measures {words:?}; the run simulates: {names}. {OTHER_METRIC_HINT}"))
     }
 }
 
 impl Trouble {
-    /// Each one with the words that steps use for it.
+    /// Every failure, with the words that steps use for it.
     pub const ALL: [(&str, Self); 3] = [
         ("a Redis that does not answer its exporter", Self::Silent),
         ("a pod that answers no scrape", Self::Gone),
@@ -79,336 +79,406 @@ impl FromStr for Trouble {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        Self::ALL.iter().find(|(known, _)| *known == words).map(|(_, found)| *found).ok_or_else(
-            || {
-                format!(
-                    "{words:?} is no trouble; the run simulates: {}. {OWN_METRIC}",
-                    Self::ALL.map(|(known, _)| known).join(", ")
-                )
-            },
-        )
+        if let Some((_, trouble)) = Self::ALL.into_iter().find(|(name, _)| *name == words) {
+            return Ok(trouble);
+        }
+        let names = Self::ALL.map(|(name, _)| name).join(", ");
+        Err(format!("{words:?} is no trouble; the run simulates: {names}. {OTHER_METRIC_HINT}"))
     }
 }
 
-/// How things stand; each figure by itself.
+/// The state of the simulated Redis. The figures do not affect each other.
 #[derive(Clone, Copy, Debug)]
-struct State {
-    /// Of `maxmemory`.
-    memory: f64,
-    /// In seconds.
-    latency: f64,
+struct SimulatedState {
+    /// Used memory, as a fraction of `maxmemory`.
+    memory_ratio: f64,
+    latency_seconds: f64,
     connections: f64,
-    /// In a second.
-    rejections: f64,
-    /// In a second.
-    evictions: f64,
-    /// In bytes.
-    lag: f64,
-    /// Of what is asked.
-    hits: f64,
+    rejections_per_second: f64,
+    evictions_per_second: f64,
+    lag_bytes: f64,
+    /// The fraction of reads that hit the cache.
+    hit_ratio: f64,
     trouble: Option<Trouble>,
 }
 
-/// A cache without a care.
-const WELL: State = State {
-    memory: 0.5,
-    latency: 0.0001,
+const HEALTHY: SimulatedState = SimulatedState {
+    memory_ratio: 0.5,
+    latency_seconds: 0.0001,
     connections: 20.0,
-    rejections: 0.0,
-    evictions: 0.0,
-    lag: 0.0,
-    hits: 0.95,
+    rejections_per_second: 0.0,
+    evictions_per_second: 0.0,
+    lag_bytes: 0.0,
+    hit_ratio: 0.95,
     trouble: None,
 };
 
 /// The bytes that the master has sent to its replicas.
-const OFFSET: f64 = 1e10;
+const MASTER_OFFSET: f64 = 1e10;
 /// How fast a replica falls behind: 1 GiB in a minute.
-const BYTES_PER_SECOND: f64 = 1024.0 * 1024.0 * 1024.0 / 60.0;
+const LAG_BYTES_PER_SECOND: f64 = 1024.0 * 1024.0 * 1024.0 / 60.0;
 
-/// What a series does from one scrape to the next.
+/// How a series develops from one scrape to the next.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Value {
+    /// Stays at this value.
     Is(f64),
-    /// By so much a second.
+    /// Grows by this much per second.
     Grows(f64),
 }
 use Value::{Grows, Is};
 
-/// Ten minutes of one state, then another.
+/// One series before and after the change. `None` means that the series does not exist then.
+#[derive(Clone, Debug)]
+struct SimulatedSeries {
+    sample: Sample,
+    before: Option<Value>,
+    after: Option<Value>,
+}
+
+/// Simulated time series: ten minutes of one state, then a change to another.
 #[derive(Clone, Debug)]
 pub struct Course {
-    /// Each series, what it does first, and then; `None` where it does not exist.
-    series: Vec<(Sample, Option<Value>, Option<Value>)>,
-    /// How long it goes on after the change.
-    rest: Duration,
+    series: Vec<SimulatedSeries>,
+    /// How long the series continue after the change.
+    time_after_change: Duration,
     /// An alert that fires only before this time does not count.
     pub(super) watched_from: Duration,
 }
 
 impl Course {
-    /// From one scrape to the next.
+    /// The time from one scrape to the next.
     pub const STEP: Duration = Duration::from_secs(15);
-    /// When the change comes.
+    /// The time at which the state changes.
     pub const CHANGE: Duration = Duration::from_secs(600);
-    /// How long it then goes on.
+    /// How long the series continue after the change, by default.
     pub const REST: Duration = Duration::from_secs(3600);
 
-    /// A course without series, to which steps add their own.
+    /// Creates an empty simulation, to which steps add their own series.
     pub(crate) fn stated() -> Self {
-        Self { series: Vec::new(), rest: Self::REST, watched_from: Self::CHANGE }
+        Self { series: Vec::new(), time_after_change: Self::REST, watched_from: Self::CHANGE }
     }
 
     /// Gives a series this value from the change on, or from the start.
     pub(crate) fn state(&mut self, sample: Sample, value: Value, from_start: bool) {
-        let earlier = self
-            .series
-            .extract_if(.., |(series, ..)| *series == sample)
-            .next()
-            .and_then(|(_, before, _)| before);
-        self.series.push((sample, if from_start { Some(value) } else { earlier }, Some(value)));
+        let earlier_value = match self.series.iter().position(|series| series.sample == sample) {
+            Some(index) => self.series.remove(index).before,
+            None => None,
+        };
+        let before = if from_start { Some(value) } else { earlier_value };
+        self.series.push(SimulatedSeries { sample, before, after: Some(value) });
     }
 
-    /// The same course, which goes on for at least this long after the change.
-    pub(crate) fn lasting(self, rest: Duration) -> Self {
-        Self { rest: self.rest.max(rest), ..self }
+    /// Makes the series continue for at least this long after the change.
+    pub(crate) fn lasting(self, time: Duration) -> Self {
+        Self { time_after_change: self.time_after_change.max(time), ..self }
     }
 
-    /// A measure that has this value from the beginning.
+    /// Simulates a measure that has this value from the beginning.
     pub(crate) fn constant(
         built_ins: BuiltIns,
         pods: &[Labels],
         measure: Measure,
         value: f64,
     ) -> Self {
-        let state = WELL.with(measure, value);
-        Self::of(built_ins, pods, state, state)
+        let state = HEALTHY.with(measure, value);
+        Self::between(built_ins, pods, state, state)
     }
 
-    /// All is well, then a measure has this value.
+    /// Simulates a healthy Redis whose measure then changes to this value.
     pub(crate) fn changing(
         built_ins: BuiltIns,
         pods: &[Labels],
         measure: Measure,
         value: f64,
     ) -> Self {
-        Self::of(built_ins, pods, WELL, WELL.with(measure, value))
+        Self::between(built_ins, pods, HEALTHY, HEALTHY.with(measure, value))
     }
 
-    /// All is well, then there is trouble.
+    /// Simulates a healthy Redis whose last pod then fails.
     pub(crate) fn failing(built_ins: BuiltIns, pods: &[Labels], trouble: Trouble) -> Self {
-        Self::of(built_ins, pods, WELL, State { trouble: Some(trouble), ..WELL })
+        let failed = SimulatedState { trouble: Some(trouble), ..HEALTHY };
+        Self::between(built_ins, pods, HEALTHY, failed)
     }
 
-    /// Each failure at its worst. An alert that fires in none of them probably cannot fire.
+    /// Simulates each failure at its worst. An alert that fires in none probably cannot fire.
     pub(crate) fn worst_cases(built_ins: BuiltIns, pods: &[Labels]) -> Vec<Self> {
-        let overloaded = State {
-            memory: 1.1,
-            latency: 60.0,
+        let overloaded = SimulatedState {
+            memory_ratio: 1.1,
+            latency_seconds: 60.0,
             connections: 1e5,
-            rejections: 1e5,
-            evictions: 1e6,
-            lag: OFFSET,
-            hits: 0.0,
+            rejections_per_second: 1e5,
+            evictions_per_second: 1e6,
+            lag_bytes: MASTER_OFFSET,
+            hit_ratio: 0.0,
             trouble: None,
         };
-        let idle = State { connections: 0.0, ..WELL };
-        // With one replica, its loss is the loss of all.
-        let groups = [pods, &pods[..pods.len().min(2)], &pods[..pods.len().min(1)]];
-        let troubles = groups.into_iter().flat_map(|pods| {
-            Trouble::ALL.map(|(_, trouble)| Self::failing(built_ins, pods, trouble))
-        });
-        [overloaded, idle]
-            .into_iter()
-            .map(|state| Self::of(built_ins, pods, WELL, state))
-            .chain(troubles)
-            .collect()
-    }
+        let idle = SimulatedState { connections: 0.0, ..HEALTHY };
+        let mut cases = vec![
+            Self::between(built_ins, pods, HEALTHY, overloaded),
+            Self::between(built_ins, pods, HEALTHY, idle),
+        ];
 
-    fn of(built_ins: BuiltIns, pods: &[Labels], before: State, after: State) -> Self {
-        let then: BTreeMap<String, Value> = after
-            .shown(built_ins, pods)
-            .into_iter()
-            .map(|(series, value)| (series.to_string(), value))
-            .collect();
-        let with_then = |(series, value): (Sample, Value)| {
-            let then = then.get(&series.to_string()).copied();
-            (series, Some(value), then)
-        };
-        Self {
-            series: before.shown(built_ins, pods).into_iter().map(with_then).collect(),
-            rest: Self::REST,
-            watched_from: Duration::ZERO,
+        // With one replica, its loss is the loss of all replicas.
+        let with_one_replica = &pods[..pods.len().min(2)];
+        let only_master = &pods[..pods.len().min(1)];
+        for group in [pods, with_one_replica, only_master] {
+            for (_, trouble) in Trouble::ALL {
+                cases.push(Self::failing(built_ins, group, trouble));
+            }
         }
+        cases
     }
 
-    /// The series that do not go on as they began.
+    fn between(
+        built_ins: BuiltIns,
+        pods: &[Labels],
+        before: SimulatedState,
+        after: SimulatedState,
+    ) -> Self {
+        let values_after: BTreeMap<String, Value> = after
+            .all_metrics(built_ins, pods)
+            .into_iter()
+            .map(|(sample, value)| (sample.to_string(), value))
+            .collect();
+
+        let mut series = Vec::new();
+        for (sample, value) in before.all_metrics(built_ins, pods) {
+            let value_after = values_after.get(&sample.to_string()).copied();
+            series.push(SimulatedSeries { sample, before: Some(value), after: value_after });
+        }
+        Self { series, time_after_change: Self::REST, watched_from: Duration::ZERO }
+    }
+
+    /// Returns the series that change, appear or disappear.
     pub fn changed(&self) -> impl Iterator<Item = &Sample> {
-        self.series.iter().filter(|(_, before, after)| after != before).map(|(series, ..)| series)
+        self.series
+            .iter()
+            .filter(|series| series.after != series.before)
+            .map(|series| &series.sample)
     }
 
-    /// The series that change and are not gone. One that is gone makes no comparison true.
+    /// Returns the series that change or appear. One that disappears makes no comparison true.
     pub(crate) fn with_new_value(&self) -> impl Iterator<Item = &Sample> {
         self.series
             .iter()
-            .filter(|(_, before, after)| after.is_some() && after != before)
-            .map(|(series, ..)| series)
+            .filter(|series| series.after.is_some() && series.after != series.before)
+            .map(|series| &series.sample)
     }
 
-    /// Whether this series falls to 0.
+    /// Whether this series is 0 after the change.
     pub(super) fn falls_to_zero(&self, sample: &Sample) -> bool {
-        self.series.iter().any(|(series, _, after)| series == sample && *after == Some(Is(0.0)))
+        self.series.iter().any(|series| series.sample == *sample && series.after == Some(Is(0.0)))
     }
 
-    /// The same course for a client that reports its hit rate in percent.
+    /// Converts the client's hit rate from a fraction to percent.
     pub(crate) fn with_hit_rate_in_percent(mut self, built_ins: BuiltIns) -> Self {
-        for (_, before, after) in self.series.iter_mut().filter(|(series, ..)| {
-            built_ins.client_metrics().any(|client| client.hit_rate == series.name())
-        }) {
-            for Is(value) | Grows(value) in before.iter_mut().chain(after) {
-                *value *= 100.0;
+        for series in &mut self.series {
+            let name = series.sample.name();
+            if built_ins.client_metrics().any(|client| client.hit_rate == name) {
+                series.before = series.before.map(Value::in_percent);
+                series.after = series.after.map(Value::in_percent);
             }
         }
         self
     }
 
-    /// Every series.
     pub(crate) fn series(&self) -> impl Iterator<Item = &Sample> {
-        self.series.iter().map(|(series, ..)| series)
+        self.series.iter().map(|series| &series.sample)
     }
 
-    /// Each series with its values, one a step, as promtool reads them.
+    /// Returns the name and the values of each series, as promtool's `input_series` takes them.
     pub(super) fn values(&self) -> impl Iterator<Item = (String, String)> {
-        let steps = |time: Duration| time.as_secs() / Self::STEP.as_secs();
-        let (first, rest) = (steps(Self::CHANGE) - 1, steps(self.rest));
-        let step = Self::STEP.as_secs_f64();
-        self.series.iter().map(move |(series, before, after)| {
-            // Steps are counted in tens and hundreds: no number here is beyond what a float holds.
-            let (start, slope) = match before {
-                None => (0.0, 0.0),
-                Some(Is(value)) => (*value, 0.0),
-                Some(Grows(rate)) => (0.0, rate * step),
-            };
-            let grown = start + slope * f64::from(u32::try_from(first).unwrap_or(u32::MAX));
-            let then = match after {
-                None => "stale".to_owned(),
-                Some(Is(value)) => format!("{value}+0x{rest}"),
-                Some(Grows(rate)) => format!("{}+{}x{rest}", grown + rate * step, rate * step),
-            };
-            let begins = if before.is_some() {
-                format!("{start}+{slope}x{first}")
-            } else {
-                format!("_x{}", first + 1)
-            };
-            (series.to_string(), format!("{begins} {then}"))
+        self.series.iter().map(|series| {
+            (series.sample.to_string(), series.promtool_values(self.time_after_change))
         })
     }
 }
 
-impl State {
+impl Value {
+    fn in_percent(self) -> Self {
+        match self {
+            Is(value) => Is(value * 100.0),
+            Grows(rate) => Grows(rate * 100.0),
+        }
+    }
+
+    /// A gauge that is 1 for true and 0 for false.
+    fn from_bool(is_true: bool) -> Self {
+        Is(f64::from(u8::from(is_true)))
+    }
+}
+
+impl SimulatedSeries {
+    /// Writes one value per scrape in promtool's notation. `a+bxn` is `a` followed by `n` values
+    /// that each add `b`; `_xn` is `n` missing values; `stale` ends the series.
+    fn promtool_values(&self, time_after_change: Duration) -> String {
+        let scrapes_before = Course::CHANGE.as_secs() / Course::STEP.as_secs();
+        let steps_before = scrapes_before - 1;
+        let steps_after = time_after_change.as_secs() / Course::STEP.as_secs();
+        let step_seconds = Course::STEP.as_secs_f64();
+
+        let (start, slope) = match self.before {
+            None => (0.0, 0.0),
+            Some(Is(value)) => (value, 0.0),
+            Some(Grows(rate)) => (0.0, rate * step_seconds),
+        };
+        let before = if self.before.is_some() {
+            format!("{start}+{slope}x{steps_before}")
+        } else {
+            format!("_x{scrapes_before}")
+        };
+
+        // There are only tens of steps, so the conversion to a float is exact.
+        let last_value = start + slope * f64::from(u32::try_from(steps_before).unwrap_or(u32::MAX));
+        let after = match self.after {
+            None => "stale".to_owned(),
+            Some(Is(value)) => format!("{value}+0x{steps_after}"),
+            Some(Grows(rate)) => {
+                let increment = rate * step_seconds;
+                format!("{}+{increment}x{steps_after}", last_value + increment)
+            }
+        };
+        format!("{before} {after}")
+    }
+}
+
+/// The series that Prometheus scrapes from one target.
+struct SimulatedScrape<'a> {
+    /// The labels that Prometheus adds to each series of the target.
+    target: &'a Labels,
+    metrics: Vec<(Sample, Value)>,
+}
+
+impl<'a> SimulatedScrape<'a> {
+    fn new(target: &'a Labels) -> Self {
+        Self { target, metrics: Vec::new() }
+    }
+
+    fn add(&mut self, name: &str, labels: &[(&str, &str)], value: Value) {
+        self.metrics.push((Sample::made(name, labels).at(self.target), value));
+    }
+}
+
+impl SimulatedState {
+    /// Sets a measure, given in the unit that features use.
     fn with(self, measure: Measure, value: f64) -> Self {
         match measure {
-            Measure::Memory => Self { memory: value / 100.0, ..self },
-            Measure::Latency => Self { latency: value / 1000.0, ..self },
+            Measure::Memory => Self { memory_ratio: value / 100.0, ..self },
+            Measure::Latency => Self { latency_seconds: value / 1000.0, ..self },
             Measure::Connections => Self { connections: value, ..self },
-            Measure::Rejections => Self { rejections: value / 60.0, ..self },
-            Measure::Evictions => Self { evictions: value, ..self },
-            Measure::Lag => Self { lag: value * 1024.0 * 1024.0, ..self },
-            Measure::Hits => Self { hits: value / 100.0, ..self },
+            Measure::Rejections => Self { rejections_per_second: value / 60.0, ..self },
+            Measure::Evictions => Self { evictions_per_second: value, ..self },
+            Measure::Lag => Self { lag_bytes: value * 1024.0 * 1024.0, ..self },
+            Measure::Hits => Self { hit_ratio: value / 100.0, ..self },
         }
     }
 
-    /// Every series, of the exporters first; the first pod is the master, and trouble comes to the
-    /// last.
-    fn shown(&self, built_ins: BuiltIns, pods: &[Labels]) -> Vec<(Sample, Value)> {
-        const ASKED: f64 = 100.0;
-        let mut shown = Vec::new();
-        for (at, pod) in pods.iter().enumerate() {
-            let trouble = self.trouble.filter(|_| at + 1 == pods.len());
-            let mut add = |name: &str, labels: &[(&str, &str)], value: Value| {
-                shown.push((Sample::made(name, labels).at(pod), value));
-            };
-            let (reached, answers) = (
-                trouble != Some(Trouble::Gone),
-                !matches!(trouble, Some(Trouble::Gone | Trouble::Silent)),
-            );
-            add("up", &[], Is(f64::from(u8::from(reached))));
-            if reached {
-                add("redis_up", &[], Is(f64::from(u8::from(answers))));
-            }
-            if answers {
-                self.server(&mut add);
-                if at == 0 {
-                    self.master(pods.len() - 1, &mut add);
-                } else {
-                    self.replica(trouble.is_none(), &mut add);
-                }
-            }
+    /// Returns the series of the exporters, followed by those of the clients.
+    fn all_metrics(&self, built_ins: BuiltIns, pods: &[Labels]) -> Vec<(Sample, Value)> {
+        const READS_PER_SECOND: f64 = 100.0;
+
+        let mut metrics = Vec::new();
+        for (index, pod) in pods.iter().enumerate() {
+            let mut scrape = SimulatedScrape::new(pod);
+            self.add_pod_metrics(&mut scrape, index, pods.len());
+            metrics.extend(scrape.metrics);
         }
+
+        let hits_per_second = READS_PER_SECOND * self.hit_ratio;
         for client in built_ins.client_metrics() {
-            let labels = Labels::from([("job".to_owned(), client.job.to_owned())]);
-            let values =
-                [Is(self.hits), Grows(ASKED * self.hits), Grows(ASKED - ASKED * self.hits)];
-            shown.extend(
-                client
-                    .names()
-                    .into_iter()
-                    .map(|name| Sample::made(name, &[]).at(&labels))
-                    .zip(values),
-            );
+            let target = Labels::from([("job".to_owned(), client.job.to_owned())]);
+            let mut scrape = SimulatedScrape::new(&target);
+            scrape.add(client.hit_rate, &[], Is(self.hit_ratio));
+            scrape.add(client.hits, &[], Grows(hits_per_second));
+            scrape.add(client.misses, &[], Grows(READS_PER_SECOND - hits_per_second));
+            metrics.extend(scrape.metrics);
         }
-        shown
+        metrics
     }
 
-    fn server(&self, add: &mut impl FnMut(&str, &[(&str, &str)], Value)) {
-        const MAXMEMORY: f64 = 1_000_000_000.0;
-        const COMMANDS: f64 = 1000.0;
-        let get = ("cmd", "get");
-        add("redis_memory_max_bytes", &[], Is(MAXMEMORY));
-        add("redis_config_maxmemory", &[], Is(MAXMEMORY));
-        add("redis_memory_used_bytes", &[], Is(MAXMEMORY * self.memory));
-        add("redis_commands_processed_total", &[], Grows(COMMANDS));
-        add("redis_commands_total", &[get], Grows(COMMANDS));
-        add("redis_commands_duration_seconds_total", &[get], Grows(COMMANDS * self.latency));
-        for quantile in ["50", "99", "99.9"] {
-            add(
-                "redis_latency_percentiles_usec",
-                &[get, ("quantile", quantile)],
-                Is(self.latency * 1_000_000.0),
-            );
+    /// Adds the series of one pod. The first pod is the master, and a failure hits the last.
+    fn add_pod_metrics(&self, scrape: &mut SimulatedScrape<'_>, index: usize, pod_count: usize) {
+        let is_last = index + 1 == pod_count;
+        let trouble = if is_last { self.trouble } else { None };
+
+        let exporter_answers = trouble != Some(Trouble::Gone);
+        scrape.add("up", &[], Value::from_bool(exporter_answers));
+        if !exporter_answers {
+            return;
         }
-        add("redis_connected_clients", &[], Is(self.connections));
-        add("redis_config_maxclients", &[], Is(10000.0));
-        add("redis_rejected_connections_total", &[], Grows(self.rejections));
-        add("redis_evicted_keys_total", &[], Grows(self.evictions));
-        add("redis_keyspace_hits_total", &[], Grows(COMMANDS * self.hits));
-        add("redis_keyspace_misses_total", &[], Grows(COMMANDS - COMMANDS * self.hits));
+
+        let redis_answers = trouble != Some(Trouble::Silent);
+        scrape.add("redis_up", &[], Value::from_bool(redis_answers));
+        if !redis_answers {
+            return;
+        }
+
+        self.add_server_metrics(scrape);
+        if index == 0 {
+            self.add_master_metrics(scrape, pod_count - 1);
+        } else {
+            self.add_replica_metrics(scrape, trouble.is_none());
+        }
     }
-    fn master(&self, replicas: usize, add: &mut impl FnMut(&str, &[(&str, &str)], Value)) {
-        add("redis_instance_info", &[("role", "master")], Is(1.0));
-        add("redis_master_repl_offset", &[], Is(OFFSET));
-        // A Redis that does not answer Prometheus may well follow its master.
-        let linked = replicas - usize::from(self.trouble == Some(Trouble::Unlinked)).min(replicas);
-        add(
-            "redis_connected_slaves",
-            &[],
-            Is(f64::from(u32::try_from(linked).unwrap_or(u32::MAX))),
-        );
-        for replica in 0..linked {
+
+    fn add_server_metrics(&self, scrape: &mut SimulatedScrape<'_>) {
+        const MAXMEMORY: f64 = 1_000_000_000.0;
+        const COMMANDS_PER_SECOND: f64 = 1000.0;
+
+        scrape.add("redis_memory_max_bytes", &[], Is(MAXMEMORY));
+        scrape.add("redis_config_maxmemory", &[], Is(MAXMEMORY));
+        scrape.add("redis_memory_used_bytes", &[], Is(MAXMEMORY * self.memory_ratio));
+
+        let get = ("cmd", "get");
+        let busy_seconds = COMMANDS_PER_SECOND * self.latency_seconds;
+        let latency_usec = self.latency_seconds * 1_000_000.0;
+        scrape.add("redis_commands_processed_total", &[], Grows(COMMANDS_PER_SECOND));
+        scrape.add("redis_commands_total", &[get], Grows(COMMANDS_PER_SECOND));
+        scrape.add("redis_commands_duration_seconds_total", &[get], Grows(busy_seconds));
+        for quantile in ["50", "99", "99.9"] {
+            let labels = [get, ("quantile", quantile)];
+            scrape.add("redis_latency_percentiles_usec", &labels, Is(latency_usec));
+        }
+
+        scrape.add("redis_connected_clients", &[], Is(self.connections));
+        scrape.add("redis_config_maxclients", &[], Is(10000.0));
+        scrape.add("redis_rejected_connections_total", &[], Grows(self.rejections_per_second));
+
+        let hits = COMMANDS_PER_SECOND * self.hit_ratio;
+        scrape.add("redis_evicted_keys_total", &[], Grows(self.evictions_per_second));
+        scrape.add("redis_keyspace_hits_total", &[], Grows(hits));
+        scrape.add("redis_keyspace_misses_total", &[], Grows(COMMANDS_PER_SECOND - hits));
+    }
+
+    fn add_master_metrics(&self, scrape: &mut SimulatedScrape<'_>, replicas: usize) {
+        scrape.add("redis_instance_info", &[("role", "master")], Is(1.0));
+        scrape.add("redis_master_repl_offset", &[], Is(MASTER_OFFSET));
+
+        // A Redis that does not answer Prometheus may still follow its master.
+        let has_lost_replica = self.trouble == Some(Trouble::Unlinked);
+        let connected = if has_lost_replica { replicas.saturating_sub(1) } else { replicas };
+        let connected_gauge = f64::from(u32::try_from(connected).unwrap_or(u32::MAX));
+        scrape.add("redis_connected_slaves", &[], Is(connected_gauge));
+
+        let replica_offset = MASTER_OFFSET - self.lag_bytes;
+        let lag_seconds = self.lag_bytes / LAG_BYTES_PER_SECOND;
+        for replica in 0..connected {
             let address = format!("10.0.0.{}", replica + 2);
             let labels =
                 [("slave_ip", address.as_str()), ("slave_port", "6379"), ("slave_state", "online")];
-            add("redis_connected_slave_offset_bytes", &labels, Is(OFFSET - self.lag));
-            add("redis_connected_slave_lag_seconds", &labels, Is(self.lag / BYTES_PER_SECOND));
+            scrape.add("redis_connected_slave_offset_bytes", &labels, Is(replica_offset));
+            scrape.add("redis_connected_slave_lag_seconds", &labels, Is(lag_seconds));
         }
     }
 
-    fn replica(&self, linked: bool, add: &mut impl FnMut(&str, &[(&str, &str)], Value)) {
+    fn add_replica_metrics(&self, scrape: &mut SimulatedScrape<'_>, is_link_up: bool) {
         let master = [("master_host", "10.0.0.1"), ("master_port", "6379")];
-        add("redis_instance_info", &[("role", "slave")], Is(1.0));
-        add("redis_master_link_up", &master, Is(f64::from(u8::from(linked))));
-        add("redis_master_repl_offset", &[], Is(OFFSET - self.lag));
-        add("redis_slave_repl_offset", &master, Is(OFFSET - self.lag));
+        let offset = MASTER_OFFSET - self.lag_bytes;
+        scrape.add("redis_instance_info", &[("role", "slave")], Is(1.0));
+        scrape.add("redis_master_link_up", &master, Value::from_bool(is_link_up));
+        scrape.add("redis_master_repl_offset", &[], Is(offset));
+        scrape.add("redis_slave_repl_offset", &master, Is(offset));
     }
 }
 

@@ -1,107 +1,125 @@
-//! Grafana's dashboards in ConfigMaps, and in the file that the document names.
+//! Finds Grafana dashboards and extracts the Prometheus queries of their panels.
+//!
+//! A dashboard is either in a ConfigMap, or in the file that the built-in system's specification
+//! names.
 
 use super::{Selector, promql::Asks};
 use crate::manifest::{ManifestSet, Place, json::list, pointer};
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::{
+    cmp::Reverse,
+    path::{Path, PathBuf},
+};
 
-/// Where the document puts the dashboard, from the root of the repository.
+/// Where the specification puts the dashboard, relative to the root of the repository.
 const FILE: &str = "infrastructure/grafana/redis-cache-dashboard.json";
-/// How far below that root it puts the manifests.
-const DEPTH: usize = 3;
+/// How many folders below that root the specification puts the manifests.
+const MANIFESTS_DEPTH: usize = 3;
 
-/// Grafana's own variables for a span of time.
-const SPANS: [&str; 3] = ["__rate_interval", "__interval", "__range"];
+/// Grafana's built-in variables for a time span.
+const TIME_SPAN_VARIABLES: [&str; 3] = ["__rate_interval", "__interval", "__range"];
 
-/// Replaces a variable that has no value yet.
+/// The placeholder for a variable that has no value yet.
 const UNSET: &str = "any_value";
 
-/// A dashboard.
+/// A Grafana dashboard.
 #[derive(Clone, Debug)]
 pub struct Dashboard {
-    /// By which it is imported and linked.
+    /// The id by which it is imported and linked.
     pub uid: String,
-    /// In its order, those in rows included.
+    /// The panels that have queries, in their order, including those inside rows.
     pub panels: Vec<Panel>,
-    /// Where it begins.
+    /// The location where its JSON begins.
     pub place: Place,
 }
 
-/// What one panel asks Prometheus for.
+/// A panel with its Prometheus queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Panel {
-    /// Its title.
+    /// The panel's title.
     pub title: String,
-    /// Queries, with a span of five minutes wherever Grafana chooses one, and other variables at
-    /// what they are at first.
+    /// The queries with their variables filled in. Time spans that Grafana chooses are five
+    /// minutes, and other variables have their initial values.
     pub queries: Vec<String>,
 }
 
 impl Dashboard {
-    /// Every dashboard of the set.
+    /// Returns every dashboard in the ConfigMaps of the set.
     #[must_use]
     pub fn all(set: &ManifestSet) -> Vec<Self> {
-        let mut all = Vec::new();
-        for map in set.of_kind("ConfigMap") {
-            for (name, text) in map.json["data"].as_object().into_iter().flatten() {
-                let Some(Ok(json)) = text.as_str().map(serde_json::from_str::<Value>) else {
-                    continue;
-                };
-                all.extend(Self::of(&json, map.place_of(&pointer::join("/data", name))));
+        let mut dashboards = Vec::new();
+        for config_map in set.of_kind("ConfigMap") {
+            let Some(data) = config_map.json["data"].as_object() else { continue };
+            for (key, content) in data {
+                let Some(text) = content.as_str() else { continue };
+                let Ok(json) = serde_json::from_str::<Value>(text) else { continue };
+                let place = config_map.place_of(&pointer::join("/data", key));
+                if let Some(dashboard) = Self::of(&json, place) {
+                    dashboards.push(dashboard);
+                }
             }
         }
-        all
+        dashboards
     }
 
-    /// The dashboard in this JSON, which may be wrapped as for Grafana's HTTP API.
+    /// Reads a dashboard, which may be wrapped as for Grafana's HTTP API. `None` for other JSON.
     pub(crate) fn of(json: &Value, place: Place) -> Option<Self> {
         let json = json.get("dashboard").unwrap_or(json);
-        json["panels"].is_array().then(|| Self {
-            uid: json["uid"].as_str().unwrap_or_default().to_owned(),
-            panels: panels(json),
-            place,
-        })
+        if !json["panels"].is_array() {
+            return None;
+        }
+        let uid = json["uid"].as_str().unwrap_or_default().to_owned();
+        Some(Self { uid, panels: panels(json), place })
     }
 
-    /// The document's dashboard file nearest to these manifests. The search does not leave their
-    /// repository.
+    /// Returns the dashboard file that is nearest to these manifests. The search does not leave
+    /// their repository.
     pub(crate) fn file_near(manifests: &Path) -> Option<PathBuf> {
-        let absolute = manifests.canonicalize().ok()?;
-        let levels =
-            absolute.ancestors().position(|folder| folder.join(".git").exists()).unwrap_or(DEPTH);
-        let tails = |folder: &Path| {
-            [0, 1, 2].map(|skipped| {
-                folder.join(Path::new(FILE).iter().skip(skipped).collect::<PathBuf>())
-            })
-        };
-        absolute.ancestors().take(levels + 1).flat_map(tails).find(|file| file.is_file())
+        let manifests = manifests.canonicalize().ok()?;
+        let levels_to_root = manifests
+            .ancestors()
+            .position(|folder| folder.join(".git").exists())
+            .unwrap_or(MANIFESTS_DEPTH);
+
+        for folder in manifests.ancestors().take(levels_to_root + 1) {
+            // Try the whole path, then the path without its first folder, then the bare name.
+            for skipped in [0, 1, 2] {
+                let relative: PathBuf = Path::new(FILE).iter().skip(skipped).collect();
+                let file = folder.join(relative);
+                if file.is_file() {
+                    return Some(file);
+                }
+            }
+        }
+        None
     }
 
-    /// The name of that file, without its folders.
+    /// Returns the name of the dashboard file, without its folders.
     pub(crate) fn file_name() -> &'static Path {
         Path::new(FILE.rsplit('/').next().unwrap_or(FILE))
     }
 
-    /// What its panels ask for, each with the panel's title.
+    /// Returns the selectors of all queries, each with the title of its panel.
     ///
     /// # Errors
-    /// The panel's title and the parser's words where a query is none.
+    /// The panel's title and the parser's message, if a query is not valid PromQL.
     pub fn selectors(&self) -> Result<Vec<(&str, Selector)>, String> {
-        let queries = self
-            .panels
-            .iter()
-            .flat_map(|panel| panel.queries.iter().map(move |query| (panel.title.as_str(), query)));
-        let mut all = Vec::new();
-        for (title, query) in queries {
-            let selectors = Selector::of(query).map_err(|words| format!("{title}: {words}"))?;
-            all.extend(selectors.into_iter().map(|selector| (title, without_variables(selector))));
+        let mut selectors = Vec::new();
+        for panel in &self.panels {
+            let title = panel.title.as_str();
+            for query in &panel.queries {
+                let parsed = Selector::of(query).map_err(|error| format!("{title}: {error}"))?;
+                for selector in parsed {
+                    selectors.push((title, without_unset_variables(selector)));
+                }
+            }
         }
-        Ok(all)
+        Ok(selectors)
     }
 }
 
 /// Drops the matchers whose value Grafana fills in from a query.
-fn without_variables(mut selector: Selector) -> Selector {
+fn without_unset_variables(mut selector: Selector) -> Selector {
     selector.matchers.retain(|matcher| match &matcher.asks {
         Asks::Equal(value) => !value.contains(UNSET),
         Asks::Like(pattern) => !pattern.as_str().contains(UNSET),
@@ -110,39 +128,68 @@ fn without_variables(mut selector: Selector) -> Selector {
     selector
 }
 
+/// Returns the panels that have queries.
 fn panels(dashboard: &Value) -> Vec<Panel> {
-    let own = list(dashboard, "/templating/list").iter();
-    let own = own.filter_map(|variable| Some((variable["name"].as_str()?, first_value(variable))));
-    let own = own.map(|(name, value)| (name, if value == "$__all" { ".*" } else { value }));
-    let mut variables: Vec<(&str, &str)> = own.chain(SPANS.map(|span| (span, "5m"))).collect();
-    // `$name` begins `$namespace`.
-    variables.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
-    // A row that is folded holds its panels.
-    let rows = list(dashboard, "/panels")
+    let variables = variables(dashboard);
+
+    let mut panels = Vec::new();
+    for panel in list(dashboard, "/panels") {
+        panels.push(read_panel(panel, &variables));
+        // A collapsed row holds its panels.
+        for nested in list(panel, "/panels") {
+            panels.push(read_panel(nested, &variables));
+        }
+    }
+    panels.retain(|panel| !panel.queries.is_empty());
+    panels
+}
+
+fn read_panel(panel: &Value, variables: &[DashboardVariable<'_>]) -> Panel {
+    let queries = list(panel, "/targets")
         .iter()
-        .flat_map(|panel| std::iter::once(panel).chain(list(panel, "/panels")));
-    rows.map(|panel| Panel {
-        title: panel["title"].as_str().unwrap_or_default().to_owned(),
-        queries: list(panel, "/targets")
-            .iter()
-            .filter_map(|target| Some(filled(target["expr"].as_str()?, &variables)))
-            .collect(),
-    })
-    .filter(|panel| !panel.queries.is_empty())
-    .collect()
+        .filter_map(|target| target["expr"].as_str())
+        .map(|query| fill_variables(query, variables))
+        .collect();
+    Panel { title: panel["title"].as_str().unwrap_or_default().to_owned(), queries }
 }
 
-/// The value that a variable has when the dashboard opens.
-fn first_value(variable: &Value) -> &str {
-    let value = &variable["current"]["value"];
-    value.as_str().or(value[0].as_str()).filter(|value| !value.is_empty()).unwrap_or(UNSET)
+struct DashboardVariable<'a> {
+    name: &'a str,
+    value: &'a str,
 }
 
-/// The query with values in the place of `$name` and `${name}`.
-fn filled(query: &str, variables: &[(&str, &str)]) -> String {
-    variables.iter().fold(query.to_owned(), |query, (name, value)| {
-        query.replace(&format!("${{{name}}}"), value).replace(&format!("${name}"), value)
-    })
+/// Returns the dashboard's own and Grafana's built-in variables, in the order to replace them.
+fn variables(dashboard: &Value) -> Vec<DashboardVariable<'_>> {
+    let mut variables = Vec::new();
+    for variable in list(dashboard, "/templating/list") {
+        if let Some(name) = variable["name"].as_str() {
+            variables.push(DashboardVariable { name, value: initial_value(variable) });
+        }
+    }
+    variables.extend(TIME_SPAN_VARIABLES.map(|name| DashboardVariable { name, value: "5m" }));
+
+    // Longer names come first, because `$name` is a prefix of `$namespace`.
+    variables.sort_by_key(|variable| Reverse(variable.name.len()));
+    variables
+}
+
+/// Returns the value that a variable has when the dashboard opens.
+fn initial_value(variable: &Value) -> &str {
+    let current = &variable["current"]["value"];
+    match current.as_str().or(current[0].as_str()) {
+        None | Some("") => UNSET,
+        Some("$__all") => ".*",
+        Some(value) => value,
+    }
+}
+
+/// Replaces `$name` and `${name}` in a query with the variable's value.
+fn fill_variables(query: &str, variables: &[DashboardVariable<'_>]) -> String {
+    let mut query = query.to_owned();
+    for DashboardVariable { name, value } in variables {
+        query = query.replace(&format!("${{{name}}}"), value).replace(&format!("${name}"), value);
+    }
+    query
 }
 
 #[cfg(test)]

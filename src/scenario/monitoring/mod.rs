@@ -1,5 +1,5 @@
-//! Reads alerts, dashboards and what exporters show, and lets promtool judge rules; it knows no
-//! cluster.
+//! Parses alert rules, dashboards and exporter metrics, and tests the rules with promtool; it
+//! needs no cluster.
 
 mod course;
 mod dashboard;

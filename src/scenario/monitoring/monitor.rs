@@ -1,4 +1,8 @@
-//! How Prometheus comes to an exporter: by which ServiceMonitor, and under which labels.
+//! Works out how Prometheus scrapes an exporter: through which ServiceMonitor, and with which
+//! target labels.
+//!
+//! A ServiceMonitor selects Services by their labels. One of its endpoints must name the Service
+//! port that leads to the exporter's container.
 
 use super::Labels;
 use crate::manifest::{
@@ -9,189 +13,269 @@ use crate::manifest::{
 };
 use serde_json::Value;
 
-/// The Service's port by which a ServiceMonitor leads Prometheus to the exporter.
+/// A field of a ServiceMonitor's endpoint that must agree with the exporter's configuration.
+struct EndpointSetting {
+    field: &'static str,
+    /// The value that the exporter serves by default.
+    default: &'static str,
+    /// The exporter's option that changes this default.
+    exporter_option: &'static str,
+}
+
+const ENDPOINT_SETTINGS: [EndpointSetting; 2] = [
+    EndpointSetting { field: "path", default: "/metrics", exporter_option: "telemetry-path" },
+    EndpointSetting { field: "scheme", default: "http", exporter_option: "tls-server-cert-file" },
+];
+
+/// The way from a ServiceMonitor to an exporter.
+struct ScrapeRoute<'set, 'role> {
+    monitor: &'set Object,
+    /// The entry of the monitor's `endpoints` that leads to the exporter.
+    endpoint: &'set Value,
+    port: &'role ServicePort,
+}
+
+/// Returns the Service port through which a ServiceMonitor scrapes the exporter.
 ///
 /// # Errors
-/// Why none does, and where that stands.
+/// The location and the reason, if no ServiceMonitor can scrape the exporter.
 pub fn monitored<'role>(
     set: &ManifestSet,
     exporter: &'role Exporter,
 ) -> Result<&'role ServicePort, (Place, String)> {
-    let (port, monitor, endpoint) = scrape(set, exporter)?;
-    let container = set
-        .get(&exporter.id.workload)
-        .and_then(|workload| workload.at(&exporter.id.pointer))
-        .map(Value::to_string);
-    let is_configured = |option: &str| {
-        container
-            .as_ref()
-            .is_some_and(|container| container.to_lowercase().replace('_', "-").contains(option))
-    };
-    for (field, default, option) in
-        [("path", "/metrics", "telemetry-path"), ("scheme", "http", "tls-server-cert-file")]
-    {
-        if let Some(value) = endpoint[field]
-            .as_str()
-            .filter(|value| ![default, "/scrape"].contains(value) && !is_configured(option))
-        {
-            let pointer = monitor
-                .items_at("/spec/endpoints")
-                .find(|(_, other)| *other == endpoint)
-                .unwrap_or_default()
-                .0;
-            let text = format!(
-                "{} scrapes with {field} {value}, and the exporter serves {default}",
-                monitor.key()
-            );
-            return Err((monitor.place_of(&format!("{pointer}/{field}")), text));
+    let ScrapeRoute { monitor, endpoint, port } = find_route(set, exporter)?;
+
+    for EndpointSetting { field, default, exporter_option } in ENDPOINT_SETTINGS {
+        let Some(value) = endpoint[field].as_str() else { continue };
+        let is_served_by_default = value == default || value == "/scrape";
+        if is_served_by_default || has_option(set, exporter, exporter_option) {
+            continue;
         }
+
+        let (pointer, _) = monitor
+            .items_at("/spec/endpoints")
+            .find(|(_, other)| *other == endpoint)
+            .unwrap_or_default();
+        let message = format!(
+            "{} scrapes with {field} {value}, and the exporter serves {default}",
+            monitor.key()
+        );
+        return Err((monitor.place_of(&format!("{pointer}/{field}")), message));
     }
     Ok(port)
 }
 
-/// Whether there is a PodMonitor or a ServiceMonitor that is not for the exporter.
+/// Whether the exporter's container mentions an option, as a flag or as an environment variable.
+fn has_option(set: &ManifestSet, exporter: &Exporter, option: &str) -> bool {
+    let Some(workload) = set.get(&exporter.id.workload) else { return false };
+    let Some(container) = workload.at(&exporter.id.pointer) else { return false };
+    container.to_string().to_lowercase().replace('_', "-").contains(option)
+}
+
+/// Whether there is a PodMonitor or a ServiceMonitor that does not select the exporter.
 pub(crate) fn scrapes_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
-    let services = || exporter.services.iter().filter_map(|port| set.get(&port.key));
-    let is_for_exporter = |monitor: &Object| services().any(|service| selects(monitor, service));
     let workload = set.get(&exporter.id.workload).and_then(Workload::of);
-    let selects_its_pods = |monitor: &Object| {
-        monitor
-            .at("/spec/selector")
-            .zip(workload.as_ref())
-            .is_some_and(|(wanted, workload)| selector::matches(wanted, workload.labels()))
-    };
-    !set.of_kind("PodMonitor").all(selects_its_pods)
-        || !set.of_kind("ServiceMonitor").all(is_for_exporter)
-}
-
-/// Whether a PodMonitor or a ServiceMonitor selects something of the manifests that is not the
-/// exporter.
-pub(crate) fn selects_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
-    let own = set.get(&exporter.id.workload).and_then(Workload::of);
-    let is_own = |service: &Object| {
-        own.as_ref()
-            .is_some_and(|own| selector::selects(&service.json["spec"]["selector"], own.labels()))
-    };
-    let mut services = set.of_kind("Service").filter(|service| !is_own(service));
-    let mut workloads =
-        set.workloads().filter(|workload| workload.object.key() != exporter.id.workload);
-    let of_pods = || set.of_kind("PodMonitor").filter_map(|monitor| monitor.at("/spec/selector"));
-    services.any(|service| set.of_kind("ServiceMonitor").any(|monitor| selects(monitor, service)))
-        || workloads
-            .any(|workload| of_pods().any(|wanted| selector::matches(wanted, workload.labels())))
-}
-
-/// The same, with the ServiceMonitor and its endpoint.
-fn scrape<'set, 'role>(
-    set: &'set ManifestSet,
-    exporter: &'role Exporter,
-) -> Result<(&'role ServicePort, &'set Object, &'set Value), (Place, String)> {
-    let container = set.get(&exporter.id.workload).map_or(&[][..], |workload| {
-        list(&workload.json, &format!("{}/ports", exporter.id.pointer))
-    });
-    let is_target = |port: &Value| {
-        *port == exporter.port || container.iter().any(|own| own.get("name") == Some(port))
-    };
-    let mut missed = None;
-    for monitor in set.of_kind("ServiceMonitor") {
-        let selected = exporter
-            .services
-            .iter()
-            .filter(|port| set.get(&port.key).is_some_and(|service| selects(monitor, service)));
-        for port in selected {
-            let name = name(set, port);
-            let endpoints: Vec<&str> = list(&monitor.json, "/spec/endpoints")
-                .iter()
-                .filter_map(|endpoint| endpoint["port"].as_str())
-                .collect();
-            let leads_there = |endpoint: &&Value| {
-                endpoint
-                    .get("port")
-                    .map_or_else(|| is_target(&endpoint["targetPort"]), |port| port == name)
-            };
-            if let Some(endpoint) = list(&monitor.json, "/spec/endpoints").iter().find(leads_there)
-            {
-                return Ok((port, monitor, endpoint));
-            }
-            let words = format!(
-                "{} asks for port {}, and {} calls it {name:?}",
-                monitor.key(),
-                endpoints.join(", "),
-                port.key
-            );
-            missed = Some((monitor.place_of("/spec/endpoints/0/port"), words));
+    for monitor in set.of_kind("PodMonitor") {
+        if !workload.is_some_and(|workload| selects_pods(monitor, workload)) {
+            return true;
         }
     }
-    let selector =
-        set.of_kind("ServiceMonitor").next().map(|monitor| monitor.place_of("/spec/selector"));
-    let text =
-        format!("no ServiceMonitor selects a Service that leads to container {}", exporter.id.name);
-    Err(missed.unwrap_or_else(|| (selector.unwrap_or_else(|| exporter.id.place.clone()), text)))
+
+    for monitor in set.of_kind("ServiceMonitor") {
+        if !exporter.services.iter().any(|port| selects_service_of(set, monitor, port)) {
+            return true;
+        }
+    }
+    false
 }
 
-fn selects(monitor: &Object, service: &Object) -> bool {
-    let spaces = monitor.json["spec"]["namespaceSelector"].clone();
-    let near = match list(&spaces, "/matchNames") {
+/// Whether a PodMonitor or a ServiceMonitor selects a workload or a Service in the manifests that
+/// is not the exporter's.
+pub(crate) fn selects_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
+    let exporter_workload = set.get(&exporter.id.workload).and_then(Workload::of);
+    for service in set.of_kind("Service") {
+        let pod_selector = &service.json["spec"]["selector"];
+        let leads_to_exporter = exporter_workload
+            .is_some_and(|workload| selector::selects(pod_selector, workload.labels()));
+        if leads_to_exporter {
+            continue;
+        }
+        if set.of_kind("ServiceMonitor").any(|monitor| selects_service(monitor, service)) {
+            return true;
+        }
+    }
+
+    set.workloads()
+        .filter(|workload| workload.object.key() != exporter.id.workload)
+        .any(|workload| set.of_kind("PodMonitor").any(|monitor| selects_pods(monitor, workload)))
+}
+
+/// Finds the first endpoint of a ServiceMonitor that leads to the exporter.
+///
+/// # Errors
+/// The location and the reason, if there is none.
+fn find_route<'set, 'role>(
+    set: &'set ManifestSet,
+    exporter: &'role Exporter,
+) -> Result<ScrapeRoute<'set, 'role>, (Place, String)> {
+    let mut wrong_port = None;
+    for monitor in set.of_kind("ServiceMonitor") {
+        for port in &exporter.services {
+            if !selects_service_of(set, monitor, port) {
+                continue;
+            }
+
+            let endpoints = list(&monitor.json, "/spec/endpoints");
+            match endpoints.iter().find(|endpoint| scrapes_port(set, endpoint, exporter, port)) {
+                Some(endpoint) => return Ok(ScrapeRoute { monitor, endpoint, port }),
+                None => wrong_port = Some(wrong_port_error(set, monitor, port)),
+            }
+        }
+    }
+    Err(wrong_port.unwrap_or_else(|| not_selected_error(set, exporter)))
+}
+
+/// Whether an endpoint names this Service port. Without `port`, its `targetPort` must be the number
+/// of the exporter's port, or the name of a port of its container.
+fn scrapes_port(
+    set: &ManifestSet,
+    endpoint: &Value,
+    exporter: &Exporter,
+    port: &ServicePort,
+) -> bool {
+    if let Some(name) = endpoint.get("port") {
+        return name == port_name(set, port);
+    }
+
+    let target_port = &endpoint["targetPort"];
+    if *target_port == exporter.port {
+        return true;
+    }
+    let Some(workload) = set.get(&exporter.id.workload) else { return false };
+    let container_ports = list(&workload.json, &format!("{}/ports", exporter.id.pointer));
+    container_ports.iter().any(|container_port| container_port.get("name") == Some(target_port))
+}
+
+fn wrong_port_error(set: &ManifestSet, monitor: &Object, port: &ServicePort) -> (Place, String) {
+    let name = port_name(set, port);
+    let scraped_names: Vec<&str> = list(&monitor.json, "/spec/endpoints")
+        .iter()
+        .filter_map(|endpoint| endpoint["port"].as_str())
+        .collect();
+    let message = format!(
+        "{} asks for port {}, and {} calls it {name:?}",
+        monitor.key(),
+        scraped_names.join(", "),
+        port.key
+    );
+    (monitor.place_of("/spec/endpoints/0/port"), message)
+}
+
+fn not_selected_error(set: &ManifestSet, exporter: &Exporter) -> (Place, String) {
+    let place = match set.of_kind("ServiceMonitor").next() {
+        Some(monitor) => monitor.place_of("/spec/selector"),
+        None => exporter.id.place.clone(),
+    };
+    let message =
+        format!("no ServiceMonitor selects a Service that leads to container {}", exporter.id.name);
+    (place, message)
+}
+
+/// Whether a PodMonitor selects the pods of a workload.
+fn selects_pods(monitor: &Object, workload: Workload<'_>) -> bool {
+    monitor.at("/spec/selector").is_some_and(|wanted| selector::matches(wanted, workload.labels()))
+}
+
+/// Whether a ServiceMonitor selects the Service that has this port.
+fn selects_service_of(set: &ManifestSet, monitor: &Object, port: &ServicePort) -> bool {
+    set.get(&port.key).is_some_and(|service| selects_service(monitor, service))
+}
+
+/// Whether a ServiceMonitor selects a Service, by its namespace and its labels.
+fn selects_service(monitor: &Object, service: &Object) -> bool {
+    let namespace_selector = &monitor.json["spec"]["namespaceSelector"];
+    let namespace_matches = match list(namespace_selector, "/matchNames") {
         [] => service.namespace() == monitor.namespace(),
         names => names.iter().any(|name| name == service.namespace()),
     };
-    (near || spaces["any"] == true)
-        && monitor
-            .at("/spec/selector")
-            .is_some_and(|wanted| selector::matches(wanted, labels(&service.json)))
+    let labels_match = monitor
+        .at("/spec/selector")
+        .is_some_and(|wanted| selector::matches(wanted, labels(&service.json)));
+
+    (namespace_matches || namespace_selector["any"] == true) && labels_match
 }
 
-fn name<'set>(set: &'set ManifestSet, port: &ServicePort) -> &'set str {
+/// Returns the name of a Service's port; empty if it has none.
+fn port_name<'set>(set: &'set ManifestSet, port: &ServicePort) -> &'set str {
     let entry = set.get(&port.key).and_then(|service| service.at(&port.pointer));
     entry.and_then(|entry| entry["name"].as_str()).unwrap_or_default()
 }
 
-/// What Prometheus adds to whatever the exporter of this pod shows.
+/// Returns the target labels that Prometheus adds to every series of this pod's exporter.
 #[must_use]
 pub fn target(set: &ManifestSet, exporter: &Exporter, pod: &str) -> Labels {
     let port = monitored(set, exporter).ok().or(exporter.services.first());
-    let (service, endpoint) =
-        port.map_or(("", ""), |port| (port.key.name.as_str(), name(set, port)));
-    let labels = [
+    let service = port.map_or("", |port| port.key.name.as_str());
+    let endpoint = port.map_or("", |port| port_name(set, port));
+
+    let default_labels = [
         ("namespace", exporter.id.workload.namespace.as_str()),
         ("pod", pod),
         ("container", &exporter.id.name),
         ("service", service),
         ("job", service),
         ("endpoint", endpoint),
-        // The address is known on a cluster alone; one for each pod is all that queries need.
+        // The address is known only on a cluster. Queries just need a distinct value for each pod.
         ("instance", pod),
     ];
-    let configured = configured_labels(set, exporter).into_iter();
-    labels
+    default_labels
         .into_iter()
-        .chain(configured)
+        .chain(configured_labels(set, exporter))
         .filter(|(_, value)| !value.is_empty())
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect()
 }
 
-/// The labels that the ServiceMonitor sets by `jobLabel`, `targetLabels` and relabelings to a
-/// constant.
+/// Returns the labels that the ServiceMonitor sets by `jobLabel`, `targetLabels` and relabelings to
+/// a constant.
 fn configured_labels<'set>(
     set: &'set ManifestSet,
     exporter: &Exporter,
 ) -> Vec<(&'set str, &'set str)> {
-    let Ok((port, monitor, endpoint)) = scrape(set, exporter) else { return Vec::new() };
-    let of_service = |name: &str| labels(&set.get(&port.key)?.json).get(name)?.as_str();
-    let job = of_service(text(&monitor.json, "/spec/jobLabel")).map(|value| ("job", value));
-    let copied = list(&monitor.json, "/spec/targetLabels")
-        .iter()
-        .filter_map(|name| Some((name.as_str()?, of_service(name.as_str()?)?)));
-    let constant =
-        list(endpoint, "/relabelings").iter().filter(|rule| rule["sourceLabels"].is_null());
-    job.into_iter()
-        .chain(copied)
-        .chain(
-            constant
-                .filter_map(|rule| rule["targetLabel"].as_str().zip(rule["replacement"].as_str())),
-        )
-        .collect()
+    let Ok(ScrapeRoute { monitor, endpoint, port }) = find_route(set, exporter) else {
+        return Vec::new();
+    };
+
+    let mut configured = Vec::new();
+    if let Some(job) = service_label(set, port, text(&monitor.json, "/spec/jobLabel")) {
+        configured.push(("job", job));
+    }
+
+    for name in list(&monitor.json, "/spec/targetLabels").iter().filter_map(Value::as_str) {
+        if let Some(value) = service_label(set, port, name) {
+            configured.push((name, value));
+        }
+    }
+
+    for relabeling in list(endpoint, "/relabelings") {
+        if relabeling["sourceLabels"].is_null()
+            && let Some(name) = relabeling["targetLabel"].as_str()
+            && let Some(value) = relabeling["replacement"].as_str()
+        {
+            configured.push((name, value));
+        }
+    }
+    configured
+}
+
+/// Returns a label of the Service that has this port.
+fn service_label<'set>(
+    set: &'set ManifestSet,
+    port: &ServicePort,
+    name: &str,
+) -> Option<&'set str> {
+    let service = set.get(&port.key)?;
+    labels(&service.json).get(name)?.as_str()
 }
 
 #[cfg(test)]

@@ -1,27 +1,34 @@
-//! Finds the selectors of a PromQL query; it evaluates nothing, and what a function may take is
-//! promtool's to judge.
+//! Finds the selectors in a PromQL query.
+//!
+//! The parser skips everything else. It evaluates nothing, and leaves it to promtool to check the
+//! arguments of functions.
 //!
 //! The grammar: <https://prometheus.io/docs/prometheus/latest/querying/basics/>.
 
 use regex::Regex;
 
-/// Words between two operands, and those that may follow them.
-const OPERATORS: [&str; 16] = [
+const BINARY_OPERATORS: [&str; 16] = [
     "==", "!=", "<=", ">=", "<", ">", "+", "-", "*", "/", "%", "^", "and", "or", "unless", "atan2",
 ];
-const MATCHING: [&str; 4] = ["on", "ignoring", "group_left", "group_right"];
+/// The keywords that may follow a binary operator.
+const VECTOR_MATCHING_KEYWORDS: [&str; 4] = ["on", "ignoring", "group_left", "group_right"];
+
+/// The most parentheses that may be open at once, so that a query cannot exhaust the stack.
+const MAX_DEPTH: usize = 100;
+/// The number of characters of the query that an error message quotes.
+const EXCERPT_LENGTH: usize = 20;
 
 /// A selector: `redis_up{namespace="cache"}`.
 #[derive(Clone, Debug)]
 pub struct Selector {
-    /// As the query has it.
+    /// The selector as it is written in the query.
     pub(super) text: String,
-    /// Empty where only its labels say what it asks for.
+    /// The metric name. Empty if the selector has only label matchers.
     pub(super) name: String,
     pub(super) matchers: Vec<Matcher>,
 }
 
-/// What a selector asks of one label.
+/// A selector's condition on one label.
 #[derive(Clone, Debug)]
 pub(super) struct Matcher {
     pub(super) label: String,
@@ -31,9 +38,13 @@ pub(super) struct Matcher {
 /// How a label's value is compared.
 #[derive(Clone, Debug)]
 pub(super) enum Asks {
+    /// `=`
     Equal(String),
+    /// `!=`
     Unequal(String),
+    /// `=~`
     Like(Regex),
+    /// `!~`
     Unlike(Regex),
 }
 
@@ -49,84 +60,116 @@ impl Asks {
 }
 
 impl Selector {
-    /// All selectors of a query, in its order.
+    /// Returns all selectors of a query, in their order.
     ///
     /// # Errors
-    /// What was expected where the query goes on otherwise.
+    /// A message with the position of the syntax error, and what was expected there.
     pub fn of(query: &str) -> Result<Vec<Self>, String> {
-        let mut reader = Reader { query, rest: query, depth: 0, found: Vec::new() };
-        reader.expression()?;
-        if reader.peek().is_some() {
-            return Err(reader.expected("an operator"));
+        let mut parser = QueryParser { query, rest: query, depth: 0, selectors: Vec::new() };
+        parser.expression()?;
+        if parser.peek().is_some() {
+            return Err(parser.expected("an operator"));
         }
-        Ok(reader.found)
+        Ok(parser.selectors)
     }
 }
 
-struct Reader<'q> {
+/// One entry between the braces of a selector.
+enum SelectorItem {
+    /// The metric name in quotes.
+    Name(String),
+    Matcher(Matcher),
+}
+
+/// A recursive descent parser. A method that is named after a part of the grammar consumes that
+/// part.
+struct QueryParser<'q> {
     query: &'q str,
+    /// The part of the query that is not consumed yet.
     rest: &'q str,
-    /// Parentheses that are open: a query of nothing else must not exhaust the stack.
+    /// The number of open parentheses.
     depth: usize,
-    found: Vec<Selector>,
+    selectors: Vec<Selector>,
 }
 
-impl<'q> Reader<'q> {
-    /// The next letter that is no space and in no comment.
+impl<'q> QueryParser<'q> {
+    fn skip_spaces_and_comments(&mut self) {
+        self.rest = self.rest.trim_start();
+        while let Some(comment) = self.rest.strip_prefix('#') {
+            let next_lines = comment.split_once('\n').map_or("", |(_, next)| next);
+            self.rest = next_lines.trim_start();
+        }
+    }
+
+    /// Returns the first character of the next token.
     fn peek(&mut self) -> Option<char> {
-        loop {
-            self.rest = self.rest.trim_start();
-            let Some(comment) = self.rest.strip_prefix('#') else {
-                return self.rest.chars().next();
-            };
-            self.rest = comment.split_once('\n').map_or("", |(_, next)| next);
-        }
+        self.skip_spaces_and_comments();
+        self.rest.chars().next()
     }
 
+    /// Builds the error message for the current position.
     fn expected(&self, what: &str) -> String {
-        let at = self.query.len() - self.rest.len();
-        let next: String = self.rest.chars().take(20).collect();
-        format!(
-            "expected {what} at character {} ({})",
-            at + 1,
-            if next.is_empty() { "its end" } else { &next }
-        )
+        let position = self.query.len() - self.rest.len() + 1;
+        let excerpt: String = self.rest.chars().take(EXCERPT_LENGTH).collect();
+        let excerpt = if excerpt.is_empty() { "its end" } else { &excerpt };
+        format!("expected {what} at character {position} ({excerpt})")
     }
 
-    fn takes(&mut self, sign: &str) -> bool {
-        self.peek();
-        let word = sign.starts_with(|letter: char| letter.is_ascii_alphabetic());
-        let found = if word {
-            self.rest[..name(self.rest)].eq_ignore_ascii_case(sign)
+    /// Consumes the token if it comes next. A keyword must be a whole word, in any case.
+    fn eat(&mut self, token: &str) -> bool {
+        self.skip_spaces_and_comments();
+        let is_keyword = token.starts_with(|letter: char| letter.is_ascii_alphabetic());
+        let is_next = if is_keyword {
+            leading_name(self.rest).eq_ignore_ascii_case(token)
         } else {
-            self.rest.starts_with(sign)
+            self.rest.starts_with(token)
         };
-        if found {
-            self.rest = &self.rest[sign.len()..];
+        if is_next {
+            self.rest = &self.rest[token.len()..];
         }
-        found
+        is_next
     }
 
-    fn needs(&mut self, sign: &str) -> Result<(), String> {
-        if self.takes(sign) { Ok(()) } else { Err(self.expected(sign)) }
+    fn eat_any(&mut self, tokens: &[&str]) -> bool {
+        tokens.iter().any(|token| self.eat(token))
     }
 
-    fn takes_one(&mut self, signs: &[&str]) -> bool {
-        signs.iter().any(|sign| self.takes(sign))
+    /// Consumes the name at the current position, which may be empty.
+    fn eat_name(&mut self) -> &'q str {
+        let name = leading_name(self.rest);
+        self.rest = &self.rest[name.len()..];
+        name
     }
 
+    fn require(&mut self, token: &str) -> Result<(), String> {
+        if self.eat(token) { Ok(()) } else { Err(self.expected(token)) }
+    }
+
+    /// Consumes everything up to and including this closing bracket.
+    fn skip_past(&mut self, bracket: &str) -> Result<(), String> {
+        let Some((_, rest)) = self.rest.split_once(bracket) else {
+            return Err(self.expected(bracket));
+        };
+        self.rest = rest;
+        Ok(())
+    }
+
+    /// Operands that are joined by binary operators.
     fn expression(&mut self) -> Result<(), String> {
         loop {
-            while self.takes_one(&["+", "-"]) {}
+            // Unary signs.
+            while self.eat_any(&["+", "-"]) {}
             self.operand()?;
-            if !self.takes_one(&OPERATORS) {
+            self.operand_modifiers()?;
+
+            if !self.eat_any(&BINARY_OPERATORS) {
                 return Ok(());
             }
-            self.takes("bool");
-            while self.takes_one(&MATCHING) {
+            self.eat("bool");
+            while self.eat_any(&VECTOR_MATCHING_KEYWORDS) {
                 // `group_left` may have no labels.
-                if self.takes("(") {
-                    self.rest = self.rest.split_once(')').ok_or_else(|| self.expected(")"))?.1;
+                if self.eat("(") {
+                    self.skip_past(")")?;
                 }
             }
         }
@@ -134,24 +177,28 @@ impl<'q> Reader<'q> {
 
     fn operand(&mut self) -> Result<(), String> {
         match self.peek() {
-            Some('(') => self.list()?,
-            Some('"' | '\'' | '`') => drop(self.string()?),
+            Some('(') => self.parenthesized_list()?,
+            Some('"' | '\'' | '`') => {
+                self.string()?;
+            }
             Some('{') => self.selector()?,
             Some(letter) if letter.is_ascii_digit() || letter == '.' => self.number(),
-            Some(letter) if is_of_name(letter) => self.named()?,
+            Some(letter) if is_name_character(letter) => self.named_operand()?,
             _ => return Err(self.expected("a series, a number or a function")),
         }
+        Ok(())
+    }
+
+    /// Any number of `[5m]`, `offset 1h` and `@ end()`.
+    fn operand_modifiers(&mut self) -> Result<(), String> {
         loop {
-            if self.takes("[") {
-                let Some((_, next)) = self.rest.split_once(']') else {
-                    return Err(self.expected("]"));
-                };
-                self.rest = next;
-            } else if self.takes("offset") || self.takes("@") {
-                self.takes("-");
+            if self.eat("[") {
+                self.skip_past("]")?;
+            } else if self.eat("offset") || self.eat("@") {
+                self.eat("-");
                 match self.peek() {
                     Some(letter) if letter.is_ascii_digit() => self.number(),
-                    Some(letter) if is_of_name(letter) => self.named()?,
+                    Some(letter) if is_name_character(letter) => self.named_operand()?,
                     _ => return Err(self.expected("a time")),
                 }
             } else {
@@ -160,56 +207,67 @@ impl<'q> Reader<'q> {
         }
     }
 
-    /// `2.5e+06`, `0x1f`, `1h30m`.
+    /// A number or a duration: `2.5e+06`, `0x1f`, `1h30m`.
     fn number(&mut self) {
-        let mut before = ' ';
-        let end = self.rest.find(|letter: char| {
-            let goes_on = letter.is_ascii_alphanumeric()
-                || letter == '.'
-                || matches!((before, letter), ('e' | 'E', '+' | '-'));
-            before = letter;
-            !goes_on
-        });
-        self.rest = &self.rest[end.unwrap_or(self.rest.len())..];
+        let mut length = 0;
+        let mut previous = ' ';
+        for letter in self.rest.chars() {
+            let is_exponent_sign = matches!((previous, letter), ('e' | 'E', '+' | '-'));
+            let is_in_number = letter.is_ascii_alphanumeric() || letter == '.' || is_exponent_sign;
+            if !is_in_number {
+                break;
+            }
+            length += letter.len_utf8();
+            previous = letter;
+        }
+        self.rest = &self.rest[length..];
     }
 
-    /// A function, an aggregation, a number by name, or a series.
-    fn named(&mut self) -> Result<(), String> {
+    /// An operand that begins with a name: a function call, an aggregation, `Inf`, `NaN`, or a
+    /// selector.
+    fn named_operand(&mut self) -> Result<(), String> {
         let start = self.rest;
-        let word = &start[..name(start)];
-        self.rest = &start[word.len()..];
-        let grouped = self.grouping()?;
+        let name = self.eat_name();
+        let has_grouping = self.optional_grouping()?;
+
         if self.peek() == Some('(') {
-            self.list()?;
-            self.grouping()?;
-        } else if grouped {
+            self.parenthesized_list()?;
+            self.optional_grouping()?;
+            return Ok(());
+        }
+        if has_grouping {
             return Err(self.expected("("));
-        } else if !["inf", "nan"].iter().any(|number| word.eq_ignore_ascii_case(number)) {
-            self.rest = start;
-            self.selector()?;
         }
-        Ok(())
+        if name.eq_ignore_ascii_case("inf") || name.eq_ignore_ascii_case("nan") {
+            return Ok(());
+        }
+
+        // The name was that of a metric, so read it again as part of a selector.
+        self.rest = start;
+        self.selector()
     }
 
-    fn grouping(&mut self) -> Result<bool, String> {
-        let grouped = self.takes_one(&["by", "without"]);
-        if grouped {
-            self.needs("(")?;
-            self.rest = self.rest.split_once(')').ok_or_else(|| self.expected(")"))?.1;
+    /// `by (…)` or `without (…)`. Returns whether there was one.
+    fn optional_grouping(&mut self) -> Result<bool, String> {
+        let has_grouping = self.eat_any(&["by", "without"]);
+        if has_grouping {
+            self.require("(")?;
+            self.skip_past(")")?;
         }
-        Ok(grouped)
+        Ok(has_grouping)
     }
 
-    /// Expressions in parentheses, none among them.
-    fn list(&mut self) -> Result<(), String> {
-        self.needs("(")?;
+    /// Zero or more expressions in parentheses, separated by commas.
+    fn parenthesized_list(&mut self) -> Result<(), String> {
+        self.require("(")?;
         self.depth += 1;
-        if self.depth > 100 {
+        if self.depth > MAX_DEPTH {
             return Err(self.expected("fewer parentheses"));
         }
-        while !self.takes(")") {
+
+        while !self.eat(")") {
             self.expression()?;
-            if !self.takes(",") && self.peek() != Some(')') {
+            if !self.eat(",") && self.peek() != Some(')') {
                 return Err(self.expected(")"));
             }
         }
@@ -217,107 +275,115 @@ impl<'q> Reader<'q> {
         Ok(())
     }
 
+    /// A metric name, matchers in braces, or both. The selector is recorded.
     fn selector(&mut self) -> Result<(), String> {
         let start = self.rest;
-        let mut selector = Selector {
-            text: String::new(),
-            name: start[..name(start)].to_owned(),
-            matchers: Vec::new(),
-        };
-        self.rest = &start[selector.name.len()..];
-        let mut end = self.rest;
-        if self.takes("{") {
-            while !self.takes("}") {
-                match self.matcher()? {
-                    (name, None) => selector.name = name,
-                    (label, Some(asks)) => selector.matchers.push(Matcher { label, asks }),
+        let mut name = self.eat_name().to_owned();
+        // Remembered here, because looking for a brace skips spaces that are not in the selector.
+        let mut after_selector = self.rest;
+
+        let mut matchers = Vec::new();
+        if self.eat("{") {
+            while !self.eat("}") {
+                match self.selector_item()? {
+                    SelectorItem::Name(quoted_name) => name = quoted_name,
+                    SelectorItem::Matcher(matcher) => matchers.push(matcher),
                 }
-                if !self.takes(",") && self.peek() != Some('}') {
+                if !self.eat(",") && self.peek() != Some('}') {
                     return Err(self.expected("}"));
                 }
             }
-            end = self.rest;
+            after_selector = self.rest;
         }
-        selector.text = start[..start.len() - end.len()].to_owned();
-        self.found.push(selector);
+
+        let text = start[..start.len() - after_selector.len()].to_owned();
+        self.selectors.push(Selector { text, name, matchers });
         Ok(())
     }
 
-    /// `label="value"`, or the series' name in quotes.
-    fn matcher(&mut self) -> Result<(String, Option<Asks>), String> {
-        let quoted = matches!(self.peek(), Some('"' | '\''));
-        let label = if quoted { self.string()? } else { self.rest[..name(self.rest)].to_owned() };
-        if !quoted {
-            self.rest = &self.rest[label.len()..];
-        }
-        let pattern = |text: String| {
-            Regex::new(&format!("^(?s:{text})$")).map_err(|error| format!("{text:?}: {error}"))
-        };
-        let asks = if self.takes("=~") {
-            Asks::Like(pattern(self.string()?)?)
-        } else if self.takes("!~") {
-            Asks::Unlike(pattern(self.string()?)?)
-        } else if self.takes("!=") {
+    /// `label="value"`, or the metric name in quotes.
+    fn selector_item(&mut self) -> Result<SelectorItem, String> {
+        let is_quoted = matches!(self.peek(), Some('"' | '\''));
+        let label = if is_quoted { self.string()? } else { self.eat_name().to_owned() };
+
+        let comparison = if self.eat("=~") {
+            Asks::Like(self.pattern()?)
+        } else if self.eat("!~") {
+            Asks::Unlike(self.pattern()?)
+        } else if self.eat("!=") {
             Asks::Unequal(self.string()?)
-        } else if self.takes("=") {
+        } else if self.eat("=") {
             Asks::Equal(self.string()?)
-        } else if quoted {
-            return Ok((label, None));
+        } else if is_quoted {
+            return Ok(SelectorItem::Name(label));
         } else {
             return Err(self.expected("="));
         };
-        if label.is_empty() { Err(self.expected("a label")) } else { Ok((label, Some(asks))) }
+
+        if label.is_empty() {
+            return Err(self.expected("a label"));
+        }
+        Ok(SelectorItem::Matcher(Matcher { label, asks: comparison }))
     }
 
+    /// A regular expression in quotes. As in Prometheus, it must match the whole value.
+    fn pattern(&mut self) -> Result<Regex, String> {
+        let text = self.string()?;
+        Regex::new(&format!("^(?s:{text})$")).map_err(|error| format!("{text:?}: {error}"))
+    }
+
+    /// A string in quotes. Escapes are resolved, except between backticks.
     fn string(&mut self) -> Result<String, String> {
-        let quote = self
-            .peek()
-            .filter(|letter| matches!(letter, '"' | '\'' | '`'))
-            .ok_or_else(|| self.expected("a text in quotes"))?;
-        let (mut text, mut letters) = (String::new(), self.rest[1..].chars());
+        let Some(quote @ ('"' | '\'' | '`')) = self.peek() else {
+            return Err(self.expected("a text in quotes"));
+        };
+
+        let mut text = String::new();
+        let mut letters = self.rest[1..].chars();
         while let Some(letter) = letters.next() {
-            match letter {
-                _ if letter == quote => {
-                    self.rest = letters.as_str();
-                    return Ok(text);
-                }
-                '\\' if quote != '`' => {
-                    text.push(
-                        escaped(&mut letters)
-                            .ok_or_else(|| self.expected("a text without unknown escapes"))?,
-                    );
-                }
-                _ => text.push(letter),
+            if letter == quote {
+                self.rest = letters.as_str();
+                return Ok(text);
+            }
+            if letter == '\\' && quote != '`' {
+                let unescaped = read_escape(&mut letters)
+                    .ok_or_else(|| self.expected("a text without unknown escapes"))?;
+                text.push(unescaped);
+            } else {
+                text.push(letter);
             }
         }
         Err(self.expected("a text that ends"))
     }
 }
 
-/// What a backslash and the letters after it stand for, as in Go.
-fn escaped(letters: &mut std::str::Chars<'_>) -> Option<char> {
-    let digits = match letters.next()? {
+/// Reads the escape sequence after a backslash, as in Go. `None` if it is unknown or incomplete.
+fn read_escape(letters: &mut std::str::Chars<'_>) -> Option<char> {
+    let digit_count = match letters.next()? {
         'n' => return Some('\n'),
         't' => return Some('\t'),
         'r' => return Some('\r'),
-        same @ ('\\' | '"' | '\'') => return Some(same),
+        literal @ ('\\' | '"' | '\'') => return Some(literal),
         'x' => 2,
         'u' => 4,
         'U' => 8,
         _ => return None,
     };
-    let number = letters.as_str().get(..digits)?;
-    letters.nth(digits - 1)?;
-    char::from_u32(u32::from_str_radix(number, 16).ok()?)
+
+    let hex_digits = letters.as_str().get(..digit_count)?;
+    // Consume the digits.
+    letters.nth(digit_count - 1)?;
+    char::from_u32(u32::from_str_radix(hex_digits, 16).ok()?)
 }
 
-fn is_of_name(letter: char) -> bool {
+fn is_name_character(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || matches!(letter, '_' | ':')
 }
 
-/// How long the name is with which a text begins.
-fn name(text: &str) -> usize {
-    text.find(|letter| !is_of_name(letter)).unwrap_or(text.len())
+/// Returns the name with which a text begins; empty if there is none.
+fn leading_name(text: &str) -> &str {
+    let end = text.find(|letter| !is_name_character(letter)).unwrap_or(text.len());
+    &text[..end]
 }
 
 #[cfg(test)]

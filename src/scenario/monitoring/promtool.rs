@@ -1,146 +1,175 @@
-//! Runs promtool, which is Prometheus' own judge of rules.
+//! Runs promtool, the command-line tool of Prometheus, to validate queries and to test alert rules.
 
 use super::{Course, Rule, rules};
 use serde_json::{Value, json};
 use std::{fs, io, path::PathBuf, process::Stdio, time::Duration};
 
-/// It has a file and no network; beyond this it hangs.
-const LIMIT: Duration = Duration::from_secs(60);
+/// Promtool reads only local files, so it must be hanging if it takes longer than this.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The program of this machine.
+const RULES_FILE: &str = "rules.yaml";
+const TEST_FILE: &str = "test.yaml";
+
+/// The promtool program on this machine.
 #[derive(Clone, Debug)]
 pub struct Promtool(PathBuf);
 
-/// What alerts must have done in a course.
+/// The expected behaviour of the alerts in a simulation. Times count from its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expected {
-    /// Until then none fires.
+    /// No alert fires until this time.
     Silence(Duration),
-    /// Until then at least one does.
+    /// At least one alert fires by this time.
     Alarm(Duration),
 }
 
-/// Why alerts did not do as expected.
+/// The reason why the alerts did not behave as expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Otherwise {
-    /// Prometheus would not load the rules: its words.
+    /// Prometheus would not load the rules. Holds its error message.
     Refused(String),
-    /// What was seen of the alerts instead: `{alertname="RedisDown"} 1E+00`, or `nil`.
+    /// The result that promtool got instead: `{alertname="RedisDown"} 1E+00`, or `nil`.
     Seen(String),
 }
 
-/// Promtool could not be asked.
+/// Promtool gave no result.
 #[derive(Debug, thiserror::Error)]
 pub enum PromtoolError {
-    /// There is none.
+    /// Promtool is not installed.
     #[error(
         "there is no promtool in PATH (Debian, Ubuntu: apt-get install prometheus, and keep its \
          service from starting)"
     )]
     Missing,
-    /// It does not run, or its files cannot be written.
+    /// Promtool cannot be started, or its input files cannot be written.
     #[error("promtool cannot be asked")]
     Broken(#[from] io::Error),
-    /// It did not end.
+    /// Promtool did not exit in time.
     #[error("promtool did not end within {} s", .0.as_secs())]
     Hangs(Duration),
 }
 
 impl Promtool {
-    /// The one in PATH.
+    /// Finds promtool in `PATH`.
     ///
     /// # Errors
-    /// There is none.
+    /// [`PromtoolError::Missing`] if it is not there.
     pub fn find() -> Result<Self, PromtoolError> {
         which::which("promtool").map(Self).map_err(|_| PromtoolError::Missing)
     }
 
-    /// Whether Prometheus would load these queries, each under a title of its own; the inner error
-    /// is promtool's words.
+    /// Checks that Prometheus would load these queries, given as pairs of a title and a query. The
+    /// inner error is promtool's output.
     ///
     /// # Errors
-    /// [`PromtoolError`] where it gave no result.
+    /// [`PromtoolError`] if promtool gave no result.
     pub async fn check<'q>(
         &self,
         queries: impl IntoIterator<Item = (&'q str, &'q str)>,
     ) -> Result<Result<(), String>, PromtoolError> {
-        // A group a query, since errors name the group.
-        let groups = queries.into_iter().enumerate().map(
-            |(at, (title, query))| json!({ "name": format!("{title} ({})", at + 1), "rules": [{ "record": "query", "expr": query }] }),
-        );
-        self.run(
-            &["check", "rules", "rules.yaml"],
-            &[("rules.yaml", json!({ "groups": groups.collect::<Vec<_>>() }))],
-        )
-        .await
+        // Each query gets its own group, because errors name the group.
+        let mut groups = Vec::new();
+        for (index, (title, query)) in queries.into_iter().enumerate() {
+            groups.push(json!({
+                "name": format!("{title} ({})", index + 1),
+                "rules": [{ "record": "query", "expr": query }]
+            }));
+        }
+        self.check_rules(&json!({ "groups": groups })).await
     }
 
-    /// Lets Prometheus evaluate the rules while the course goes on.
+    /// Evaluates the rules against the simulated series, and compares the alerts with `expected`.
     ///
     /// # Errors
-    /// [`PromtoolError`] where it gave no result.
+    /// [`PromtoolError`] if promtool gave no result.
     pub async fn test(
         &self,
         rules: &[Rule],
         course: &Course,
         expected: Expected,
     ) -> Result<Result<(), Otherwise>, PromtoolError> {
-        let (Expected::Silence(end) | Expected::Alarm(end)) = expected;
-        let watched = end.saturating_sub(course.watched_from).as_secs().max(1);
-        let (end, step) = (format!("{}s", end.as_secs()), format!("{}s", Course::STEP.as_secs()));
-        let fired = format!(
-            "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{watched}s]))"
-        );
-        let (query, samples) = match expected {
-            Expected::Silence(_) => (fired, json!([])),
-            Expected::Alarm(_) => {
-                (format!("count({fired}) > bool 0"), json!([{ "labels": "{}", "value": 1 }]))
-            }
-        };
-        let test = json!({
-            "rule_files": ["rules.yaml"],
-            "evaluation_interval": step,
-            "tests": [{
-                "interval": step,
-                "input_series": course.values().map(|(series, values)| json!({ "series": series, "values": values })).collect::<Vec<_>>(),
-                "promql_expr_test": [{ "expr": query, "eval_time": end, "exp_samples": samples }],
-            }],
-        });
-        let files = [("rules.yaml", rules::file(rules, course)), ("test.yaml", test)];
-        let Err(words) = self.run(&["test", "rules", "test.yaml"], &files).await? else {
+        let rules_file = rules::file(rules, course);
+        let test_file = unit_test(course, expected);
+        let files = [(RULES_FILE, &rules_file), (TEST_FILE, &test_file)];
+        let Err(output) = self.run(&["test", "rules", TEST_FILE], &files).await? else {
             return Ok(Ok(()));
         };
-        if let Err(words) = self.run(&["check", "rules", "rules.yaml"], &files[..1]).await? {
-            return Ok(Err(Otherwise::Refused(words)));
+
+        // The test also fails if the rules do not load.
+        if let Err(message) = self.check_rules(&rules_file).await? {
+            return Ok(Err(Otherwise::Refused(message)));
         }
-        let seen = words.rsplit_once("got: ").map_or(words.as_str(), |(_, seen)| seen.trim());
-        Ok(Err(Otherwise::Seen(seen.to_owned())))
+
+        let actual = match output.rsplit_once("got: ") {
+            Some((_, actual)) => actual.trim(),
+            None => output.as_str(),
+        };
+        Ok(Err(Otherwise::Seen(actual.to_owned())))
     }
 
-    /// JSON is YAML too.
+    async fn check_rules(&self, rules_file: &Value) -> Result<Result<(), String>, PromtoolError> {
+        self.run(&["check", "rules", RULES_FILE], &[(RULES_FILE, rules_file)]).await
+    }
+
+    /// Runs promtool in a temporary folder with these files. The inner error is its output, if it
+    /// exits with a failure.
     async fn run(
         &self,
         arguments: &[&str],
-        files: &[(&str, Value)],
+        files: &[(&str, &Value)],
     ) -> Result<Result<(), String>, PromtoolError> {
         let folder = tempfile::tempdir()?;
         for (name, content) in files {
+            // JSON is valid YAML.
             fs::write(folder.path().join(name), content.to_string())?;
         }
+
         let mut command = tokio::process::Command::new(&self.0);
         command.args(arguments).current_dir(folder.path()).stdin(Stdio::null()).kill_on_drop(true);
-        let output = tokio::time::timeout(LIMIT, command.output())
+        let output = tokio::time::timeout(TIMEOUT, command.output())
             .await
-            .map_err(|_| PromtoolError::Hangs(LIMIT))??;
+            .map_err(|_| PromtoolError::Hangs(TIMEOUT))??;
         if output.status.success() {
             return Ok(Ok(()));
         }
-        Ok(Err([output.stdout, output.stderr]
-            .map(|text| String::from_utf8_lossy(&text).trim().to_owned())
-            .join("\n")
-            .trim()
-            .to_owned()))
+
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let combined = [stdout.trim(), stderr.trim()].join("\n");
+        Ok(Err(combined.trim().to_owned()))
     }
+}
+
+/// Builds the input of `promtool test rules`. At the expected time, it queries which alerts have
+/// fired.
+fn unit_test(course: &Course, expected: Expected) -> Value {
+    let (Expected::Silence(end) | Expected::Alarm(end)) = expected;
+    let watched = end.saturating_sub(course.watched_from).as_secs().max(1);
+    let fired = format!(
+        "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{watched}s]))"
+    );
+    let (query, samples) = match expected {
+        Expected::Silence(_) => (fired, json!([])),
+        Expected::Alarm(_) => {
+            (format!("count({fired}) > bool 0"), json!([{ "labels": "{}", "value": 1 }]))
+        }
+    };
+
+    let eval_time = format!("{}s", end.as_secs());
+    let interval = format!("{}s", Course::STEP.as_secs());
+    let input_series: Vec<Value> = course
+        .values()
+        .map(|(series, values)| json!({ "series": series, "values": values }))
+        .collect();
+    json!({
+        "rule_files": [RULES_FILE],
+        "evaluation_interval": interval,
+        "tests": [{
+            "interval": interval,
+            "input_series": input_series,
+            "promql_expr_test": [{ "expr": query, "eval_time": eval_time, "exp_samples": samples }],
+        }],
+    })
 }
 
 #[cfg(test)]

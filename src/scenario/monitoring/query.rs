@@ -1,4 +1,4 @@
-//! What a query asks for, and whether a scrape has it.
+//! Parses the series of a Prometheus scrape, and matches selectors against them.
 
 use super::promql::{Asks, Selector};
 use std::{collections::BTreeMap, fmt};
@@ -6,64 +6,78 @@ use std::{collections::BTreeMap, fmt};
 /// The labels of a target, as Prometheus attaches them.
 pub type Labels = BTreeMap<String, String>;
 
-/// The label that holds a series' name.
-const NAME: &str = "__name__";
+/// The label that holds the metric name.
+const NAME_LABEL: &str = "__name__";
 
 /// One series, with its last value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// Its labels, the name among them as `__name__`.
+    /// The labels, including the metric name as `__name__`.
     labels: Labels,
-    /// The last one that was scraped.
+    /// The last value that was scraped.
     pub value: f64,
 }
 
 impl Selector {
-    /// The name that it asks for; empty where it asks for no single one.
+    /// Returns the metric name that is selected; empty if the selector names no single metric.
     #[must_use]
     pub fn name(&self) -> &str {
-        let by_label = self.matchers.iter().find_map(|matcher| match &matcher.asks {
-            Asks::Equal(name) if matcher.label == NAME => Some(name.as_str()),
-            _ => None,
-        });
-        if self.name.is_empty() { by_label.unwrap_or_default() } else { &self.name }
+        if !self.name.is_empty() {
+            return &self.name;
+        }
+        for matcher in &self.matchers {
+            if matcher.label == NAME_LABEL
+                && let Asks::Equal(name) = &matcher.asks
+            {
+                return name;
+            }
+        }
+        ""
     }
 
-    /// Whether it asks for this series.
+    /// Whether the selector matches this series.
     #[must_use]
     pub fn finds(&self, sample: &Sample) -> bool {
-        (self.name.is_empty() || self.name == sample.name())
+        let name_matches = self.name.is_empty() || self.name == sample.name();
+        name_matches
             && self.matchers.iter().all(|matcher| matcher.asks.holds(sample.label(&matcher.label)))
     }
 
-    /// The labels, with their values, by which it misses the nearest series of its name. Empty if
-    /// it finds one, or none has its name.
+    /// Finds the series of the selected metric that comes closest to matching. Returns its labels
+    /// that do not match, with their values.
+    ///
+    /// Empty if a series matches, or if no series has that metric name.
     pub(super) fn missed_labels<'s>(
         &self,
         series: impl Iterator<Item = &'s Sample>,
     ) -> Vec<(&str, &'s str)> {
-        let missed = |sample: &'s Sample| -> Vec<(&str, &'s str)> {
-            let unmet = self
-                .matchers
-                .iter()
-                .filter(|matcher| !matcher.asks.holds(sample.label(&matcher.label)));
-            unmet.map(|matcher| (matcher.label.as_str(), sample.label(&matcher.label))).collect()
-        };
         series
             .filter(|sample| sample.name() == self.name())
-            .map(missed)
+            .map(|sample| self.mismatches(sample))
             .min_by_key(Vec::len)
             .unwrap_or_default()
     }
+
+    /// Returns the labels of a series that the matchers reject, with their values.
+    fn mismatches<'s>(&self, sample: &'s Sample) -> Vec<(&str, &'s str)> {
+        let mut mismatches = Vec::new();
+        for matcher in &self.matchers {
+            let value = sample.label(&matcher.label);
+            if !matcher.asks.holds(value) {
+                mismatches.push((matcher.label.as_str(), value));
+            }
+        }
+        mismatches
+    }
 }
 
-/// As a query names it: `redis_up{pod="redis-0"}`.
+/// Formats the series as a selector: `redis_up{pod="redis-0"}`.
 impl fmt::Display for Sample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let labels: Vec<String> = self
             .labels
             .iter()
-            .filter(|(name, _)| *name != NAME)
+            .filter(|(name, _)| *name != NAME_LABEL)
             .map(|(name, value)| format!("{name}={value:?}"))
             .collect();
         write!(f, "{}{{{}}}", self.name(), labels.join(","))
@@ -77,62 +91,69 @@ impl fmt::Display for Selector {
 }
 
 impl Sample {
-    /// Every series of an answer in Prometheus' text format.
+    /// Parses every series of a scrape in the text format of Prometheus.
     ///
     /// # Errors
-    /// The first line that is none of that format.
+    /// The first line that is not in that format.
     pub fn all(text: &str) -> Result<Vec<Self>, String> {
-        let lines =
-            text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-        lines.map(|line| Self::of(line).ok_or_else(|| line.to_owned())).collect()
+        text.lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with('#'))
+            .map(|line| Self::parse_line(line).ok_or_else(|| line.to_owned()))
+            .collect()
     }
 
-    /// A line is a selector that names each label, a value, and perhaps a time.
-    fn of(line: &str) -> Option<Self> {
-        let end = line.rfind('}').map(|at| at + 1).or_else(|| line.find(char::is_whitespace))?;
-        let (series, rest) = line.split_at(end);
-        Some(Self { value: rest.split_whitespace().next()?.parse().ok()?, ..Self::named(series)? })
+    /// Parses a line that has a name with labels, a value, and perhaps a timestamp.
+    fn parse_line(line: &str) -> Option<Self> {
+        let series_end = match line.rfind('}') {
+            Some(brace) => brace + 1,
+            None => line.find(char::is_whitespace)?,
+        };
+        let (series, rest) = line.split_at(series_end);
+        let value: f64 = rest.split_whitespace().next()?.parse().ok()?;
+        Some(Self { value, ..Self::named(series)? })
     }
 
-    /// The series that a name and its labels mean: `jobs{queue="mail"}`. `None` for any other
+    /// Parses a metric name with exact labels, such as `jobs{queue="mail"}`. `None` for any other
     /// query.
     pub(crate) fn named(series: &str) -> Option<Self> {
-        let [Selector { text, name, matchers }] = Selector::of(series).ok()?.try_into().ok()?;
-        if name.is_empty() || text.trim() != series.trim() {
+        let selectors = Selector::of(series).ok()?;
+        let [selector] = <[Selector; 1]>::try_from(selectors).ok()?;
+        let is_whole_query = selector.text.trim() == series.trim();
+        if selector.name.is_empty() || !is_whole_query {
             return None;
         }
-        let mut labels = Labels::from([(NAME.to_owned(), name)]);
-        for matcher in matchers {
+
+        let mut labels = Labels::from([(NAME_LABEL.to_owned(), selector.name)]);
+        for matcher in selector.matchers {
             let Asks::Equal(value) = matcher.asks else { return None };
             labels.insert(matcher.label, value);
         }
         Some(Self { labels, value: 0.0 })
     }
 
-    /// A series that nobody scraped.
+    /// Creates a series that was not scraped. Its value is 0.
     pub(super) fn made(name: &str, labels: &[(&str, &str)]) -> Self {
-        let labels = labels
-            .iter()
-            .copied()
-            .chain([(NAME, name)])
-            .map(|(name, value)| (name.to_owned(), value.to_owned()));
-        Self { labels: labels.collect(), value: 0.0 }
+        let mut labels: Labels =
+            labels.iter().map(|&(label, value)| (label.to_owned(), value.to_owned())).collect();
+        labels.insert(NAME_LABEL.to_owned(), name.to_owned());
+        Self { labels, value: 0.0 }
     }
 
-    /// The same series with the labels that Prometheus gives its target, which win over its own.
+    /// Adds the labels that Prometheus gives the target. They replace labels of the same name.
     #[must_use]
     pub fn at(mut self, target: &Labels) -> Self {
         self.labels.extend(target.clone());
         self
     }
 
-    /// Its name.
+    /// Returns the metric name.
     #[must_use]
     pub fn name(&self) -> &str {
-        self.label(NAME)
+        self.label(NAME_LABEL)
     }
 
-    /// One of its labels; empty where it has none of that name.
+    /// Returns the value of a label; empty if the series does not have it.
     #[must_use]
     pub fn label(&self, name: &str) -> &str {
         self.labels.get(name).map_or("", String::as_str)

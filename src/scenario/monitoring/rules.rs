@@ -1,5 +1,6 @@
-//! The rules of a manifest set: in PrometheusRules, and in files for Prometheus that ConfigMaps
-//! hold.
+//! Reads the alerting and recording rules of a manifest set.
+//!
+//! Rules are in PrometheusRule objects, or in rule files for Prometheus that ConfigMaps hold.
 
 use super::{Course, Sample, Selector};
 use crate::{
@@ -10,18 +11,19 @@ use crate::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
+/// How often Prometheus evaluates a group that has no `interval`.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// One rule, recording or alerting.
+/// A recording rule or an alerting rule.
 #[derive(Clone, Debug)]
 pub struct Rule {
-    /// What it records or how its alert is called.
+    /// The name of the recorded metric, or of the alert.
     pub name: String,
-    /// Whether it is an alert.
+    /// Whether it is an alerting rule.
     pub is_alert: bool,
-    /// What its query asks for.
+    /// The selectors of its query.
     pub selectors: Vec<Selector>,
-    /// Where its query stands.
+    /// The location of its query.
     pub place: Place,
     json: Value,
     /// The `interval` of its group, if that is longer than the default of Prometheus.
@@ -30,109 +32,105 @@ pub struct Rule {
 
 /// Whether the object holds alerting or recording rules.
 pub(crate) fn has_rules(object: &Object) -> bool {
-    !groups(object).is_empty()
+    !rule_groups(object).is_empty()
 }
 
 impl Rule {
-    /// Every rule of the set, in its order.
+    /// Returns every rule of the set, in the order of the manifests.
     ///
     /// # Errors
-    /// The place and the parser's words where a query is none.
+    /// The location and the parser's message, if a query is not valid PromQL.
     pub fn all(set: &ManifestSet) -> Result<Vec<Self>, (Place, String)> {
         let mut rules = Vec::new();
         for object in &set.objects {
-            for (groups, place) in groups(object) {
-                for (group, rule) in groups.iter().enumerate().flat_map(|(at, group)| {
-                    (0..list(group, "/rules").len()).map(move |rule| (at, rule))
-                }) {
-                    let json = &groups[group]["rules"][rule];
-                    let query = json["expr"]
-                        .as_str()
-                        .map_or_else(|| json["expr"].to_string(), ToOwned::to_owned);
-                    let place = place.clone().unwrap_or_else(|| {
-                        object.place_of(&format!("/spec/groups/{group}/rules/{rule}/expr"))
-                    });
-                    let (alert, record) = (json["alert"].as_str(), json["record"].as_str());
-                    let selectors = Selector::of(&query).map_err(|words| (place.clone(), words))?;
-                    let name = alert.or(record).unwrap_or_default().to_owned();
-                    let long_interval = groups[group]["interval"]
-                        .as_str()
-                        .and_then(duration)
-                        .filter(|time| *time > DEFAULT_INTERVAL);
-                    rules.push(Self {
-                        name,
-                        is_alert: alert.is_some(),
-                        selectors,
-                        place,
-                        json: json.clone(),
-                        long_interval,
-                    });
-                }
+            for groups in rule_groups(object) {
+                rules.extend(groups.parse_rules(object)?);
             }
         }
         Ok(rules)
     }
 
-    /// Whether it takes the client's hit rate for a percentage. The document gives no unit.
-    pub(crate) fn expects_percent(&self, built_ins: BuiltIns) -> bool {
-        let Some((left, right)) =
-            self.json["expr"].as_str().and_then(|query| query.split_once('<'))
-        else {
-            return false;
+    fn parse(json: &Value, group: &Value, place: Place) -> Result<Self, (Place, String)> {
+        let query = match &json["expr"] {
+            Value::String(query) => query.clone(),
+            other => other.to_string(),
         };
-        let bound = right
+        let selectors = Selector::of(&query).map_err(|message| (place.clone(), message))?;
+
+        let alert = json["alert"].as_str();
+        let record = json["record"].as_str();
+        let interval = group["interval"].as_str().and_then(parse_duration);
+        Ok(Self {
+            name: alert.or(record).unwrap_or_default().to_owned(),
+            is_alert: alert.is_some(),
+            selectors,
+            place,
+            json: json.clone(),
+            long_interval: interval.filter(|interval| *interval > DEFAULT_INTERVAL),
+        })
+    }
+
+    /// Whether the query treats the client's hit rate as a percentage, as in `hit_rate < 70`. The
+    /// specification gives no unit for that metric.
+    pub(crate) fn expects_percent(&self, built_ins: BuiltIns) -> bool {
+        let Some((left, right)) = self.query().split_once('<') else { return false };
+        let reads_hit_rate =
+            built_ins.client_metrics().any(|client| left.contains(client.hit_rate));
+        let converts_unit = left.contains("100") || right.contains('/');
+        if !reads_hit_rate || converts_unit {
+            return false;
+        }
+
+        let threshold = right
             .split(['=', ' ', ')', '\n'])
             .find(|word| !word.is_empty())
             .and_then(|word| word.parse::<f64>().ok());
-        built_ins.client_metrics().any(|client| left.contains(client.hit_rate))
-            && !left.contains("100")
-            && !right.contains('/')
-            && bound.is_some_and(|bound| bound > 1.0)
+        threshold.is_some_and(|threshold| threshold > 1.0)
     }
 
     pub(super) fn query(&self) -> &str {
         self.json["expr"].as_str().unwrap_or_default()
     }
 
-    /// Its `for`, as it is written and as a time.
+    /// Returns the alert's `for`, both as written and parsed. `None` if it is absent or invalid.
     pub(crate) fn pending(&self) -> Option<(&str, Duration)> {
         let written = self.json["for"].as_str()?;
-        Some((written, duration(written)?))
+        Some((written, parse_duration(written)?))
     }
 
-    /// A copy of an alert with this `for`.
+    /// Returns a copy of an alert with this `for`.
     pub(super) fn pending_for(&self, seconds: u64) -> Self {
         let mut rule = self.clone();
         rule.json["for"] = json!(format!("{seconds}s"));
         rule
     }
 
-    /// Whether its query can be true because a series is missing.
+    /// Whether the query can be true because a series is missing.
     pub(super) fn reacts_to_absence(&self) -> bool {
-        self.json["expr"].as_str().is_some_and(|query| {
-            ["absent", "unless", "vector"].iter().any(|word| query.to_lowercase().contains(word))
-        })
+        let query = self.query().to_lowercase();
+        ["absent", "unless", "vector"].iter().any(|word| query.contains(word))
     }
 
-    /// A copy in which an alert has this name. A recording rule keeps its own.
+    /// Returns a copy in which an alert has this name. A recording rule keeps its own.
     pub(crate) fn with_alert_name(&self, name: String) -> Self {
         let mut rule = self.clone();
         if rule.is_alert {
-            (rule.json["alert"], rule.name) = (json!(name), name);
+            rule.json["alert"] = json!(name);
+            rule.name = name;
         }
         rule
     }
 
-    /// Whether its query asks for this series.
+    /// Whether a selector of the query matches this series.
     #[must_use]
     pub fn reads(&self, sample: &Sample) -> bool {
         self.selectors.iter().any(|selector| selector.finds(sample))
     }
 }
 
-/// Reads a time of Prometheus, such as `1h30m`.
-fn duration(written: &str) -> Option<Duration> {
-    const UNITS: [(&str, u64); 7] = [
+/// Parses a Prometheus duration such as `1h30m`. Milliseconds are ignored.
+fn parse_duration(text: &str) -> Option<Duration> {
+    const SECONDS_PER_UNIT: [(&str, u64); 7] = [
         ("ms", 0),
         ("s", 1),
         ("m", 60),
@@ -141,54 +139,85 @@ fn duration(written: &str) -> Option<Duration> {
         ("w", 604_800),
         ("y", 31_536_000),
     ];
-    let numbers = written.split(char::is_alphabetic).filter(|part| !part.is_empty());
+    let numbers = text.split(char::is_alphabetic).filter(|part| !part.is_empty());
+    let units = text.split(char::is_numeric).filter(|part| !part.is_empty());
+
     let mut seconds: u64 = 0;
-    for (number, unit) in
-        numbers.zip(written.split(char::is_numeric).filter(|part| !part.is_empty()))
-    {
-        let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
-        seconds = seconds.saturating_add(number.parse::<u64>().ok()?.saturating_mul(*factor));
+    for (number, unit) in numbers.zip(units) {
+        let (_, factor) = SECONDS_PER_UNIT.iter().find(|(name, _)| *name == unit)?;
+        let number: u64 = number.parse().ok()?;
+        seconds = seconds.saturating_add(number.saturating_mul(*factor));
     }
     Some(Duration::from_secs(seconds))
 }
 
-/// The groups that an object holds, and where, unless each field has a place of its own.
-fn groups(object: &Object) -> Vec<(Vec<Value>, Option<Place>)> {
-    match object.kind() {
-        "PrometheusRule" => vec![(list(&object.json, "/spec/groups").to_vec(), None)],
-        "ConfigMap" => {
-            let files = object.json["data"].as_object().into_iter().flatten();
-            let rules = |text: &str| {
-                manifest::embedded(text)
-                    .map(|file| list(&file, "/groups").to_vec())
-                    .filter(|groups| !groups.is_empty())
-            };
-            files
-                .filter_map(|(name, text)| {
-                    Some((
-                        rules(text.as_str()?)?,
-                        Some(object.place_of(&pointer::join("/data", name))),
-                    ))
-                })
-                .collect()
+/// The `groups` of one PrometheusRule, or of one rule file in a ConfigMap.
+struct RuleGroups {
+    groups: Vec<Value>,
+    /// The location of the file. `None` for a PrometheusRule, where each rule has its own.
+    file_place: Option<Place>,
+}
+
+impl RuleGroups {
+    /// Parses the rules of all groups. `object` is the object that holds them.
+    fn parse_rules(&self, object: &Object) -> Result<Vec<Rule>, (Place, String)> {
+        let mut rules = Vec::new();
+        for (group_index, group) in self.groups.iter().enumerate() {
+            for (rule_index, rule) in list(group, "/rules").iter().enumerate() {
+                let pointer = format!("/spec/groups/{group_index}/rules/{rule_index}/expr");
+                let place = self.file_place.clone().unwrap_or_else(|| object.place_of(&pointer));
+                rules.push(Rule::parse(rule, group, place)?);
+            }
         }
+        Ok(rules)
+    }
+}
+
+fn rule_groups(object: &Object) -> Vec<RuleGroups> {
+    match object.kind() {
+        "PrometheusRule" => {
+            let groups = list(&object.json, "/spec/groups").to_vec();
+            vec![RuleGroups { groups, file_place: None }]
+        }
+        "ConfigMap" => rule_files(object),
         _ => Vec::new(),
     }
 }
 
-/// A file for Prometheus with the rules that have something to look at in this course, in one
-/// group, so that each sees what those before it recorded. Others would miss what is not there.
+/// Returns the groups of each entry of a ConfigMap that is a rule file.
+fn rule_files(config_map: &Object) -> Vec<RuleGroups> {
+    let Some(data) = config_map.json["data"].as_object() else { return Vec::new() };
+
+    let mut files = Vec::new();
+    for (key, content) in data {
+        let Some(file) = content.as_str().and_then(manifest::embedded) else { continue };
+        let groups = list(&file, "/groups").to_vec();
+        if !groups.is_empty() {
+            let place = config_map.place_of(&pointer::join("/data", key));
+            files.push(RuleGroups { groups, file_place: Some(place) });
+        }
+    }
+    files
+}
+
+/// Builds a rule file for promtool from the rules that read a simulated or a recorded series. Other
+/// rules would react to series that are missing only from the simulation.
+///
+/// All rules are in one group, so that each sees what the earlier ones have recorded.
 pub(super) fn file(rules: &[Rule], course: &Course) -> Value {
-    let is_recorded = |selector: &Selector| {
-        rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name())
-    };
-    let has_something = |rule: &&Rule| {
-        rule.selectors.iter().any(|selector| {
-            is_recorded(selector) || course.series().any(|series| selector.finds(series))
-        })
-    };
-    let rules: Vec<&Value> = rules.iter().filter(has_something).map(|rule| &rule.json).collect();
-    json!({ "groups": [{ "name": "manifests", "rules": rules }] })
+    let mut included: Vec<&Value> = Vec::new();
+    for rule in rules {
+        if rule.selectors.iter().any(|selector| has_input(selector, rules, course)) {
+            included.push(&rule.json);
+        }
+    }
+    json!({ "groups": [{ "name": "manifests", "rules": included }] })
+}
+
+/// Whether a selector names a recorded metric, or matches a simulated series.
+fn has_input(selector: &Selector, rules: &[Rule], course: &Course) -> bool {
+    let is_recorded = rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name());
+    is_recorded || course.series().any(|series| selector.finds(series))
 }
 
 #[cfg(test)]

@@ -1,51 +1,56 @@
-//! Finds the term of an alert that makes it fire too late, too early or never: a label matcher, its
-//! `for`, or its metric.
+//! Explains why an alert fires too late, too early or never, and suggests a fix.
+//!
+//! The cause may be a label matcher that selects no series, a `for` or an `interval` that is too
+//! long, a wrong `expr`, or a metric that no alert reads.
 
 use super::{Course, Rule, Sample, Selector};
 use crate::manifest::Place;
 use std::{collections::BTreeSet, time::Duration};
 
-/// One term that is wrong, and how to correct it.
+/// One mistake in the alert rules, and how to correct it.
 #[derive(Debug)]
 pub(crate) struct Blame {
     pub(crate) title: String,
     pub(crate) text: String,
+    /// The suggested fix, if one is known.
     pub(crate) change: Option<String>,
     pub(crate) place: Option<Place>,
 }
 
 impl Blame {
+    /// Describes an alert that fires when it should not.
     pub(crate) fn of_firing(alert: &Rule, change: Option<String>) -> Self {
-        let title = format!("the alert {} fires when it should not", alert.name);
         Self {
-            title,
+            title: format!("the alert {} fires when it should not", alert.name),
             text: format!("an alert fires: {}", alert.name),
             change,
             place: Some(alert.place.clone()),
         }
     }
 
-    fn of(alert: &Rule, text: &str, change: Option<String>) -> Self {
-        let title = format!("the alert {} does not fire in time", alert.name);
+    /// Describes an alert that does not fire in time.
+    fn for_late_alert(alert: &Rule, reason: &str, change: Option<String>) -> Self {
         Self {
-            title,
-            text: format!("{} does not fire: {text}", alert.name),
+            title: format!("the alert {} does not fire in time", alert.name),
+            text: format!("{} does not fire: {reason}", alert.name),
             change,
             place: Some(alert.place.clone()),
         }
     }
 }
 
-/// The matchers by which a selector of `owner` misses the series of its name.
+/// Reports each matcher that keeps a selector from matching the series of its metric. `owner` is
+/// the name of the rule or panel that has the selector.
 pub(crate) fn wrong_labels<'s>(
     owner: &str,
     place: &Place,
     selector: &Selector,
     series: impl Iterator<Item = &'s Sample>,
 ) -> Vec<Blame> {
-    let blame = |(label, value): (&str, &str)| {
-        let (has, change) = match (label, value) {
-            // The tests put the name of the pod there.
+    let mut mistakes = Vec::new();
+    for (label, value) in selector.missed_labels(series) {
+        let (actual, change) = match (label, value) {
+            // The simulation puts the name of the pod there, so its value cannot be suggested.
             ("instance", _) => (
                 "the address of its pod as instance".to_owned(),
                 format!("In {owner}, match `pod` and not `instance`."),
@@ -59,127 +64,159 @@ pub(crate) fn wrong_labels<'s>(
                 format!("In {owner}, let the matcher for `{label}` accept {value:?}."),
             ),
         };
-        Blame {
+        mistakes.push(Blame {
             title: format!("the matcher for `{label}` in {owner} selects no series"),
-            text: format!("`{selector}` of {owner} misses the series, which has {has}"),
+            text: format!("`{selector}` of {owner} misses the series, which has {actual}"),
             change: Some(change),
             place: Some(place.clone()),
-        }
-    };
-    selector.missed_labels(series).into_iter().map(blame).collect()
-}
-
-/// The alert and the recording rules that it reads, directly or not.
-pub(super) fn with_recordings<'r>(alert: &'r Rule, rules: &'r [Rule]) -> Vec<&'r Rule> {
-    let mut all = vec![alert];
-    loop {
-        let is_read = |rule: &Rule| {
-            all.iter()
-                .flat_map(|reader| &reader.selectors)
-                .any(|selector| selector.name() == rule.name)
-        };
-        let next = rules.iter().find(|rule| {
-            !rule.is_alert && is_read(rule) && !all.iter().any(|known| std::ptr::eq(*known, *rule))
         });
-        let Some(next) = next else { return all };
-        all.push(next);
     }
+    mistakes
 }
 
-/// The rules, with alerts that fire as late as they do if a change comes just after their groups
-/// were evaluated.
+/// Returns the alert, followed by the recording rules that it reads directly or indirectly.
+pub(super) fn with_recordings<'r>(alert: &'r Rule, rules: &'r [Rule]) -> Vec<&'r Rule> {
+    let mut chain = vec![alert];
+    while let Some(recording) = rules.iter().find(|rule| is_missing_input(rule, &chain)) {
+        chain.push(recording);
+    }
+    chain
+}
+
+/// Whether `rule` records a metric that the chain reads, and is not in the chain yet.
+fn is_missing_input(rule: &Rule, chain: &[&Rule]) -> bool {
+    if rule.is_alert || chain.iter().any(|known| std::ptr::eq(*known, rule)) {
+        return false;
+    }
+    chain.iter().any(|reader| reads_metric(reader, &rule.name))
+}
+
+fn reads_metric(rule: &Rule, name: &str) -> bool {
+    rule.selectors.iter().any(|selector| selector.name() == name)
+}
+
+/// Returns the rules with each alert's `for` extended to the worst case: a change that comes just
+/// after its groups were evaluated.
 pub(crate) fn at_latest(rules: &[Rule]) -> Vec<Rule> {
     rules
         .iter()
-        .map(|rule| {
-            longest_wait(rule, rules)
-                .map_or_else(|| rule.clone(), |seconds| rule.pending_for(seconds))
+        .map(|rule| match worst_case_delay(rule, rules) {
+            Some(seconds) => rule.pending_for(seconds),
+            None => rule.clone(),
         })
         .collect()
 }
 
-/// The seconds from a change until an alert fires, if a long `interval` adds to its `for`.
-fn longest_wait(alert: &Rule, rules: &[Rule]) -> Option<u64> {
-    let parts = with_recordings(alert, rules);
-    let intervals: BTreeSet<u64> =
-        parts.iter().filter_map(|rule| rule.long_interval).map(|time| time.as_secs()).collect();
+/// Returns the most seconds from a change until the alert fires. `None` unless a long `interval`
+/// adds to its `for`.
+fn worst_case_delay(alert: &Rule, rules: &[Rule]) -> Option<u64> {
+    let intervals: BTreeSet<u64> = with_recordings(alert, rules)
+        .iter()
+        .filter_map(|rule| rule.long_interval)
+        .map(|interval| interval.as_secs())
+        .collect();
     if !alert.is_alert || intervals.is_empty() {
         return None;
     }
 
+    // A pending alert begins to fire only when its group is evaluated.
     let pending = alert.pending().map_or(0, |(_, time)| time.as_secs());
-    let rounded =
-        pending.checked_next_multiple_of(alert.long_interval.map_or(1, |time| time.as_secs()))?;
-    Some(intervals.into_iter().fold(rounded, u64::saturating_add))
+    let alert_interval = alert.long_interval.map_or(1, |interval| interval.as_secs());
+    let rounded_pending = pending.checked_next_multiple_of(alert_interval)?;
+    Some(intervals.into_iter().fold(rounded_pending, u64::saturating_add))
 }
 
-/// Why no alert fires at `what`. `longest` is the longest `for` that would do.
+/// Explains why no alert fires in a simulation. `situation` describes the simulated change for the
+/// messages, and `longest_for` is the longest `for` that would fire in time.
 pub(crate) fn why_silent(
     rules: &[Rule],
     course: &Course,
-    what: &str,
-    longest: Duration,
+    situation: &str,
+    longest_for: Duration,
 ) -> Vec<Blame> {
-    let shows_it = |selector: &Selector| {
-        course.with_new_value().any(|series| series.name() == selector.name())
-    };
-    let mut all = Vec::new();
+    let mut mistakes = Vec::new();
     for alert in rules.iter().filter(|rule| rule.is_alert) {
-        let parts = with_recordings(alert, rules);
-        if !parts.iter().any(|rule| rule.selectors.iter().any(shows_it)) {
+        let chain = with_recordings(alert, rules);
+        let mut selectors = chain.iter().flat_map(|rule| &rule.selectors);
+        if !selectors.any(|selector| names_changed_metric(selector, course)) {
             continue;
         }
-        let known = all.len();
-        let sees_it =
-            parts.iter().any(|rule| course.with_new_value().any(|series| rule.reads(series)));
-        for (rule, selector) in parts
-            .iter()
-            .flat_map(|rule| rule.selectors.iter().map(move |selector| (rule, selector)))
-        {
-            let series: Vec<&Sample> = if shows_it(selector) && !sees_it {
+
+        let mut alert_mistakes = wrong_labels_in_chain(&chain, course);
+        if let Some(mistake) = too_slow(alert, rules, longest_for) {
+            alert_mistakes.push(mistake);
+        }
+        if alert_mistakes.is_empty() {
+            let reason = format!("its `expr` is not true in time at {situation}");
+            alert_mistakes.push(Blame::for_late_alert(alert, &reason, missing_rate(&chain)));
+        }
+        mistakes.extend(alert_mistakes);
+    }
+
+    if mistakes.is_empty()
+        && let Some(mistake) = missing_alert(rules, course, situation)
+    {
+        mistakes.push(mistake);
+    }
+    mistakes
+}
+
+/// Whether the selector names a metric that gets a new value, regardless of its labels.
+fn names_changed_metric(selector: &Selector, course: &Course) -> bool {
+    course.with_new_value().any(|series| series.name() == selector.name())
+}
+
+/// Reports the wrong matchers of an alert and its recording rules.
+fn wrong_labels_in_chain(chain: &[&Rule], course: &Course) -> Vec<Blame> {
+    let reads_changed_series =
+        course.with_new_value().any(|series| chain.iter().any(|rule| rule.reads(series)));
+
+    let mut mistakes = Vec::new();
+    for rule in chain {
+        for selector in &rule.selectors {
+            // If the rules miss every series that changes, matching an unchanged one does not help.
+            let must_match_change = !reads_changed_series && names_changed_metric(selector, course);
+            let series: Vec<&Sample> = if must_match_change {
                 course.with_new_value().collect()
             } else {
                 course.series().collect()
             };
-            all.extend(wrong_labels(&rule.name, &rule.place, selector, series.into_iter()));
-        }
-        if let Some((written, _)) = alert.pending().filter(|(_, time)| *time > longest) {
-            let change =
-                format!("Lower the `for` of {} to {}m.", alert.name, longest.as_secs() / 60);
-            all.push(Blame::of(alert, &format!("it waits for {written}"), Some(change)));
-        } else if let Some(seconds) =
-            longest_wait(alert, rules).filter(|seconds| *seconds > longest.as_secs())
-        {
-            let change =
-                format!("Lower the `interval` of the groups that evaluate {}.", alert.name);
-            all.push(Blame::of(
-                alert,
-                &format!("with the `interval` of its rules, it can take {seconds} s"),
-                Some(change),
-            ));
-        }
-        if all.len() == known {
-            let change = missing_rate(&parts);
-            all.push(Blame::of(
-                alert,
-                &format!("its `expr` is not true in time at {what}"),
-                change,
-            ));
+            mistakes.extend(wrong_labels(&rule.name, &rule.place, selector, series.into_iter()));
         }
     }
-    if all.is_empty() { Vec::from_iter(missing_alert(rules, course, what)) } else { all }
+    mistakes
 }
 
-/// The change for an alert that divides counters as they are. Any other wrong `expr` has too many
-/// possible corrections.
-fn missing_rate(parts: &[&Rule]) -> Option<String> {
-    if parts.iter().any(|rule| rule.query().contains('[') || rule.query().contains(" offset ")) {
+/// Reports an alert whose `for`, or else whose `interval`, makes it fire too late.
+fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<Blame> {
+    if let Some((written, pending)) = alert.pending()
+        && pending > longest_for
+    {
+        let reason = format!("it waits for {written}");
+        let minutes = longest_for.as_secs() / 60;
+        let change = format!("Lower the `for` of {} to {minutes}m.", alert.name);
+        return Some(Blame::for_late_alert(alert, &reason, Some(change)));
+    }
+
+    let seconds = worst_case_delay(alert, rules)?;
+    if seconds <= longest_for.as_secs() {
         return None;
     }
-    let is_of_counters = |rule: &Rule| {
-        rule.selectors.len() > 1 && rule.selectors.iter().all(|one| one.name().ends_with("_total"))
-    };
-    let ratio = parts.iter().find(|rule| rule.query().contains('/') && is_of_counters(rule))?;
+    let reason = format!("with the `interval` of its rules, it can take {seconds} s");
+    let change = format!("Lower the `interval` of the groups that evaluate {}.", alert.name);
+    Some(Blame::for_late_alert(alert, &reason, Some(change)))
+}
+
+/// Returns the fix for an alert that divides counters without `rate`. Any other wrong `expr` has
+/// too many possible corrections.
+fn missing_rate(chain: &[&Rule]) -> Option<String> {
+    let looks_back_in_time =
+        chain.iter().any(|rule| rule.query().contains('[') || rule.query().contains(" offset "));
+    if looks_back_in_time {
+        return None;
+    }
+
+    let ratio = chain.iter().find(|rule| is_ratio_of_counters(rule))?;
     Some(format!(
         "In {}, put each counter into `rate(…[5m])`. Without it, the ratio is the average since \
          the start.",
@@ -187,44 +224,54 @@ fn missing_rate(parts: &[&Rule]) -> Option<String> {
     ))
 }
 
-/// No alert reads a metric that shows the change.
-fn missing_alert(rules: &[Rule], course: &Course, what: &str) -> Option<Blame> {
+fn is_ratio_of_counters(rule: &Rule) -> bool {
+    rule.query().contains('/')
+        && rule.selectors.len() > 1
+        && rule.selectors.iter().all(|selector| selector.name().ends_with("_total"))
+}
+
+/// Reports that no alert reads a metric that shows the change. `None` if no series shows it.
+fn missing_alert(rules: &[Rule], course: &Course, situation: &str) -> Option<Blame> {
+    let first_changed = course.with_new_value().next()?;
     let signal = course
         .with_new_value()
         .find(|series| course.falls_to_zero(series))
-        .or(course.with_new_value().next())?;
-    let query = match (signal.name(), signal.label("job")) {
-        // Every target of Prometheus has it.
-        ("up", job) if !job.is_empty() => format!("up{{job={job:?}}} == 0"),
-        (name, _) if course.falls_to_zero(signal) => format!("{name} == 0"),
-        (name, _) => name.to_owned(),
+        .unwrap_or(first_changed);
+
+    let metric = signal.name();
+    let job = signal.label("job");
+    let query = if metric == "up" && !job.is_empty() {
+        // Every target of Prometheus has `up`, so the query must name the job.
+        format!("up{{job={job:?}}} == 0")
+    } else if course.falls_to_zero(signal) {
+        format!("{metric} == 0")
+    } else {
+        metric.to_owned()
     };
-    let reads_redis_up = |rule: &&Rule| {
-        rule.is_alert && rule.selectors.iter().any(|selector| selector.name() == "redis_up")
-    };
-    if let Some(alert) = rules.iter().find(reads_redis_up).filter(|_| signal.name() == "up") {
+
+    if metric == "up"
+        && let Some(alert) =
+            rules.iter().find(|rule| rule.is_alert && reads_metric(rule, "redis_up"))
+    {
+        let reason = "without a scrape `redis_up` has no value, and only `up` shows that";
         let change = format!("Add `or {query}` to the `expr` of {}.", alert.name);
-        return Some(Blame::of(
-            alert,
-            "without a scrape `redis_up` has no value, and only `up` shows that",
-            Some(change),
-        ));
+        return Some(Blame::for_late_alert(alert, reason, Some(change)));
     }
-    let text = format!("no alert reads `{}`, which shows {what}", signal.name());
+
     Some(Blame {
-        title: format!("no alert reads `{}`", signal.name()),
-        text,
+        title: format!("no alert reads `{metric}`"),
+        text: format!("no alert reads `{metric}`, which shows {situation}"),
         change: Some(format!("Add an alert on `{query}`.")),
         place: None,
     })
 }
 
-/// The change for an alert that fires before `shortest` has passed.
-pub(crate) fn why_early(alert: &Rule, shortest: Duration) -> String {
-    if alert.pending().is_some_and(|(_, time)| time >= shortest) {
+/// Returns the fix for an alert that fires before `shortest_for` has passed.
+pub(crate) fn why_early(alert: &Rule, shortest_for: Duration) -> String {
+    if alert.pending().is_some_and(|(_, pending)| pending >= shortest_for) {
         return format!("Correct the `expr` of {}: it is true while nothing is wrong.", alert.name);
     }
-    format!("Give {} `for: {}m`.", alert.name, shortest.as_secs() / 60)
+    format!("Give {} `for: {}m`.", alert.name, shortest_for.as_secs() / 60)
 }
 
 #[cfg(test)]

@@ -1,66 +1,83 @@
-//! Which of the series that steps have stated an alert reads, and which others it needs.
+//! Matches the selectors of each alert against the time series that a scenario's steps have stated.
+//!
+//! This shows which of the stated series an alert reads, and which other series it needs.
 
 use super::{Course, Rule, Sample, Selector, silence::with_recordings};
 
-/// What an alert reads, through its recording rules too.
+/// The selectors of an alert, including those of the recording rules that it uses.
 #[derive(Debug)]
 pub(crate) struct Inputs<'r> {
     pub(crate) alert: &'r Rule,
-    /// The selectors that find a stated series.
+    /// The selectors that match a stated series.
     pub(crate) found: Vec<&'r Selector>,
-    /// Those that find none.
+    /// The selectors that match no stated series.
     pub(crate) missed: Vec<&'r Selector>,
-    /// A series that is missing may make it fire.
+    /// Whether a missing series may make the alert fire.
     fires_on_absence: bool,
 }
 
 impl<'r> Inputs<'r> {
-    /// Those of each alert.
+    /// Returns the inputs of each alert among the rules.
     pub(crate) fn all(rules: &'r [Rule], course: &Course) -> Vec<Self> {
-        let of = |alert: &'r Rule| {
-            let parts = with_recordings(alert, rules);
-            let selectors = parts.iter().copied().flat_map(|rule| &rule.selectors);
-            let scraped = selectors.filter(|selector| {
-                parts.iter().all(|rule| rule.is_alert || rule.name != selector.name())
-            });
-            let (found, missed) =
-                scraped.partition(|selector| course.series().any(|series| selector.finds(series)));
-            Self {
-                alert,
-                found,
-                missed,
-                fires_on_absence: parts.iter().any(|rule| rule.reacts_to_absence()),
+        let alerts = rules.iter().filter(|rule| rule.is_alert);
+        alerts.map(|alert| Self::for_alert(alert, rules, course)).collect()
+    }
+
+    fn for_alert(alert: &'r Rule, rules: &'r [Rule], course: &Course) -> Self {
+        let used_rules = with_recordings(alert, rules);
+
+        let mut found = Vec::new();
+        let mut missed = Vec::new();
+        for selector in used_rules.iter().copied().flat_map(|rule| &rule.selectors) {
+            // A recorded series is computed from others, so it is not an input.
+            let is_recorded =
+                used_rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name());
+            if is_recorded {
+                continue;
             }
-        };
-        rules.iter().filter(|rule| rule.is_alert).map(of).collect()
+
+            if course.series().any(|series| selector.finds(series)) {
+                found.push(selector);
+            } else {
+                missed.push(selector);
+            }
+        }
+
+        let fires_on_absence = used_rules.iter().any(|rule| rule.reacts_to_absence());
+        Self { alert, found, missed, fires_on_absence }
     }
 
     pub(crate) fn selectors(&self) -> impl Iterator<Item = &'r Selector> {
         self.found.iter().chain(&self.missed).copied()
     }
 
-    /// Whether it reads this metric, with whatever labels.
+    /// Whether the alert reads the metric of this series, with any labels.
     pub(crate) fn reads(&self, series: &Sample) -> bool {
         self.selectors().any(|selector| selector.name() == series.name() || selector.finds(series))
     }
 
-    /// Whether its firing must be due to the stated series.
+    /// Whether only the stated series can make the alert fire.
     pub(crate) fn fires_only_by_them(&self) -> bool {
-        !self.found.is_empty() && (self.missed.is_empty() || !self.fires_on_absence)
+        let may_fire_on_missing_series = self.fires_on_absence && !self.missed.is_empty();
+        !self.found.is_empty() && !may_fire_on_missing_series
     }
 
-    /// A selector that the steps should have given a value: beside others that have one, or because
-    /// they left out its labels.
+    /// Returns a selector for which the steps should have stated a value, but did not. They should
+    /// have if they state another input of the alert, or if they only left out the selector's
+    /// labels.
     pub(crate) fn unstated(&self, course: &Course) -> Option<&'r Selector> {
-        let lacks_labels = |selector: &Selector| {
-            let labels = selector.missed_labels(course.series());
-            !labels.is_empty() && labels.iter().all(|(_, value)| value.is_empty())
-        };
+        let has_stated_input = !self.found.is_empty();
         self.missed
             .iter()
             .copied()
-            .find(|selector| !self.found.is_empty() || lacks_labels(selector))
+            .find(|selector| has_stated_input || only_lacks_labels(selector, course))
     }
+}
+
+/// Whether the selector misses a stated series only because that series lacks some labels.
+fn only_lacks_labels(selector: &Selector, course: &Course) -> bool {
+    let labels = selector.missed_labels(course.series());
+    !labels.is_empty() && labels.iter().all(|(_, value)| value.is_empty())
 }
 
 #[cfg(test)]

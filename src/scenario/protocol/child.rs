@@ -1,4 +1,7 @@
-//! Starts a run and reads its reply.
+//! Starts `verify` in a child process and reads its reply.
+//!
+//! The child is this same executable. Its standard output carries the messages of the protocol, and
+//! its standard error is its log.
 
 use super::{DecodeError, Message, Request, Results, TestOutcome, decode};
 use crate::{base::trust::Trust, report::inert, verdicts::Exit};
@@ -21,39 +24,41 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Started under this name, a test program is the command-line program.
+/// A test program that is started under this name acts as the command-line program.
 pub(crate) const PROGRAM: &str = "redis-conformance";
-/// How much of the log is shown if the run sent no error.
-const LAST_LINES: usize = 20;
+/// The number of log lines that are shown if the child sent no error.
+const SHOWN_LOG_LINES: usize = 20;
 
-/// One `verify` in a child process.
+/// Describes one run of `verify` in a child process.
 pub(crate) struct Call<'a> {
     pub(crate) request: Request,
-    /// The flags and names that a user could give too.
+    /// Ordinary command-line arguments, which a user could pass too.
     pub(crate) arguments: &'a [String],
+    /// The working directory of the child.
     pub(crate) folder: &'a Path,
-    /// The child gets no more than this.
+    /// Limits the environment that the child inherits.
     pub(crate) trust: &'a Trust,
-    /// Pass its standard error on.
+    /// Whether the child's log is copied to our standard error.
     pub(crate) shows_log: bool,
 }
 
-/// What is known of a run that has ended.
+/// The exit code and output of a child that has ended.
 #[derive(Debug, Default)]
 pub(crate) struct Ended {
-    /// `None` if it was killed, or its exit code is none of ours.
+    /// `None` if the child was killed, or if its exit code is not one of ours.
     pub(crate) exit: Option<Exit>,
-    /// With the reason for the exit code.
+    /// The results, and the reason for the exit code.
     pub(crate) results: Option<(Results, String)>,
     pub(crate) report: Option<String>,
+    /// The first error that the child sent.
     pub(crate) error: Option<String>,
-    /// All other output. It is shown, and decides nothing.
+    /// All other output. It is only displayed, and never affects the result.
     log: Vec<String>,
 }
 
 impl Call<'_> {
-    /// Runs it to its end, and passes on the outcome of each test as it comes. Dropping the future
-    /// kills the child.
+    /// Runs the child to its end, and calls `on_test` as each test ends. Dropping the future kills
+    /// the child.
     pub(crate) async fn run(
         self,
         mut on_test: impl FnMut(String, TestOutcome),
@@ -66,29 +71,29 @@ impl Call<'_> {
         self.run_until(&CancellationToken::new(), on_result).await
     }
 
-    /// Passes on each [`Message::Test`] and [`Message::Scenario`]. At `stop` the child is
-    /// interrupted, and cleans up before this returns.
+    /// Runs the child, and calls `on_result` for each [`Message::Test`] and [`Message::Scenario`].
+    /// If `stop` is cancelled, the child is interrupted and cleans up before this returns.
     pub(crate) async fn run_until(
         self,
         stop: &CancellationToken,
         on_result: impl FnMut(Message),
     ) -> anyhow::Result<Ended> {
-        let mut command =
-            Command::new(env::current_exe().context("this program cannot be started again")?);
-        command
-            .arg0(PROGRAM)
-            .arg("verify")
-            .arg(self.request.argument().context("the request cannot be written")?)
-            .args(self.arguments);
+        let executable = env::current_exe().context("this program cannot be started again")?;
+        let request = self.request.argument().context("the request cannot be written")?;
+
+        let mut command = Command::new(executable);
+        command.arg0(PROGRAM).arg("verify").arg(request).args(self.arguments);
         if let Some(environment) = self.trust.environment() {
             command.env_clear().envs(environment);
         }
         command.current_dir(self.folder);
-        converse(command, self.shows_log, stop, on_result).await
+
+        run_child(command, self.shows_log, stop, on_result).await
     }
 }
 
-async fn converse(
+/// Spawns the command and collects its output until it exits.
+async fn run_child(
     mut command: Command,
     shows_log: bool,
     stop: &CancellationToken,
@@ -98,26 +103,32 @@ async fn converse(
     let mut child = command.spawn().context("this program cannot be started again")?;
     let (stdout, stderr) =
         child.stdout.take().zip(child.stderr.take()).context("verify has no output")?;
-    let (mut ended, mut log) = (Ended::default(), Vec::new());
-    let reply = each_line(stdout, |line| ended.receive(line, shows_log, &mut on_result));
-    let progress = each_line(stderr, |line| {
+
+    let mut output = Ended::default();
+    let mut stderr_lines = Vec::new();
+    let read_stdout = for_each_line(stdout, |line| output.receive(line, shows_log, &mut on_result));
+    let read_stderr = for_each_line(stderr, |line| {
         if shows_log {
             show(&line);
         }
-        log.push(line);
+        stderr_lines.push(line);
         Ok(())
     });
     tokio::select! {
-        read = try_join(reply, progress) => read?,
-        never = terminate_at(stop, &child) => match never {},
+        read = try_join(read_stdout, read_stderr) => read?,
+        never = terminate_when_cancelled(stop, &child) => match never {},
     };
-    let code = child.wait().await.context("the exit code of verify cannot be read")?.code();
-    ended.exit = Exit::ALL.iter().copied().find(|exit| Some(exit.code().into()) == code);
-    ended.log.append(&mut log);
-    Ok(ended)
+
+    let status = child.wait().await.context("the exit code of verify cannot be read")?;
+    let code = status.code();
+    output.exit = Exit::ALL.iter().copied().find(|exit| Some(exit.code().into()) == code);
+    output.log.append(&mut stderr_lines);
+    Ok(output)
 }
 
-async fn terminate_at(stop: &CancellationToken, child: &Child) -> Infallible {
+/// Sends SIGTERM to the child once `stop` is cancelled. Never returns, so that the caller keeps
+/// reading while the child cleans up.
+async fn terminate_when_cancelled(stop: &CancellationToken, child: &Child) -> Infallible {
     stop.cancelled().await;
     if let Some(id) = child.id()
         && let Err(error) = kill(Pid::from_raw(id.cast_signed()), Signal::SIGTERM)
@@ -127,19 +138,21 @@ async fn terminate_at(stop: &CancellationToken, child: &Child) -> Infallible {
     std::future::pending().await
 }
 
-async fn each_line(
+/// Calls `on_line` for each line of the stream. Invalid UTF-8 is replaced.
+async fn for_each_line(
     stream: impl AsyncRead + Unpin,
-    mut take: impl FnMut(String) -> anyhow::Result<()>,
+    mut on_line: impl FnMut(String) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut lines = BufReader::new(stream).split(b'\n');
     while let Some(line) =
         lines.next_segment().await.context("the output of verify cannot be read")?
     {
-        take(String::from_utf8_lossy(&line).into_owned())?;
+        on_line(String::from_utf8_lossy(&line).into_owned())?;
     }
     Ok(())
 }
 
+/// Writes a line of the child to our standard error.
 fn show(line: &str) {
     if let Err(error) = writeln!(io::stderr(), "{}", inert(line)) {
         tracing::debug!(%error, "progress cannot be shown");
@@ -147,6 +160,7 @@ fn show(line: &str) {
 }
 
 impl Ended {
+    /// Handles one line of the child's standard output.
     fn receive(
         &mut self,
         line: String,
@@ -159,11 +173,13 @@ impl Ended {
             Ok(Message::Report(text)) => self.report = Some(text),
             Ok(Message::Finished { results, reason }) => self.results = Some((results, reason)),
             // Later errors follow from the first.
-            Ok(Message::Failed(error)) => self.error = self.error.take().or(Some(error)),
+            Ok(Message::Failed(error)) => {
+                self.error.get_or_insert(error);
+            }
             Ok(Message::Accepted | Message::Remarks(_) | Message::Reply(_)) => {
                 anyhow::bail!("verify takes its caller for a fixture")
             }
-            // Steps in Rust and `--report json=/dev/stdout` write here too.
+            // Steps written in Rust and `--report json=/dev/stdout` write here too.
             Err(DecodeError::Foreign) => {
                 if shows_log {
                     show(&line);
@@ -175,20 +191,22 @@ impl Ended {
         Ok(())
     }
 
-    /// Why it gave no results: its error, or else the end of its log.
+    /// Explains why the child gave no results: returns its error, or else the end of its log.
     pub(crate) fn failure(&self) -> String {
         if let Some(error) = &self.error {
             return error.clone();
         }
+
         // A panic that was caught may be anywhere in the log.
-        let first = if self.exit == Some(Exit::Bug) {
+        let first_shown = if self.exit == Some(Exit::Bug) {
             0
         } else {
-            self.log.len().saturating_sub(LAST_LINES)
+            self.log.len().saturating_sub(SHOWN_LOG_LINES)
         };
-        let lines =
-            ["it gave no report"].into_iter().chain(self.log[first..].iter().map(String::as_str));
-        lines.collect::<Vec<_>>().join("\n")
+
+        let mut lines = vec!["it gave no report"];
+        lines.extend(self.log[first_shown..].iter().map(String::as_str));
+        lines.join("\n")
     }
 }
 
@@ -201,7 +219,7 @@ mod tests {
         let (mut command, mut tests) = (Command::new("sh"), Vec::new());
         command.args(["-c", r#"printf '%s\n' "$@"; echo "$0" >&2; exit 3"#, stderr]).args(stdout);
         (
-            converse(command, false, &CancellationToken::new(), |message| tests.push(message))
+            run_child(command, false, &CancellationToken::new(), |message| tests.push(message))
                 .await,
             tests,
         )

@@ -1,5 +1,6 @@
-//! What a team's own code asks of a running scenario, and the replies. A step in Rust asks over a
-//! channel, and a fixture over a pipe.
+//! The requests that a team's own code sends to a running scenario, and their replies.
+//!
+//! A step written in Rust sends them over a channel. A test fixture sends them over a pipe.
 
 use super::{DecodeError, decode, encode};
 use crate::verdicts::finding::Finding;
@@ -8,64 +9,70 @@ use serde_json::Value;
 use std::{fmt, net::SocketAddr, str::FromStr};
 use tokio::sync::oneshot;
 
-/// It has no `Debug`, because a step may hold a password.
+/// A request to a running scenario. It does not implement `Debug`, because a step may contain a
+/// password.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Ask {
     /// Run these lines of Gherkin.
     Steps(String),
-    /// Run this step, which may prepare for the later ones. `None` is a step of the team.
+    /// Run `step`, which may prepare for the `later` steps. `None` stands for a step that the team
+    /// implements.
     StepBefore { step: ParsedStep, later: Vec<Option<ParsedStep>> },
-    /// Reply for the steps before the team's code, as if it had run them.
+    /// Reply for the steps that ran before the team's code, as if that code had run them.
     Earlier,
-    /// Give the answers to the last request.
+    /// Return the answers to the last request.
     Answers,
-    /// Give a loopback address for the Service of this name.
+    /// Return a loopback address for the Service of this name.
     Service(String),
-    /// Give a URL on loopback for the master, with the login.
+    /// Return a loopback URL for the master, including the credentials.
     Master,
 }
 
-/// A step that the team's own Cucumber has read.
+/// A step that the team's own Cucumber runner has parsed.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ParsedStep {
-    /// With its keyword.
+    /// The text of the step, including its keyword.
     pub(crate) line: String,
     pub(crate) doc_string: Option<String>,
     pub(crate) table: Option<Vec<Vec<String>>>,
 }
 
+/// The reply to an [`Ask`] that succeeded.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// With the warnings of the steps, and what limits their tick.
+    /// The steps passed. Holds their warnings, and the qualifiers that limit the pass.
     Done(Vec<String>),
     Answers(Vec<Answered>),
     Address(SocketAddr),
     Url(Hidden<String>),
 }
 
-/// Why there is no reply. It holds no secret.
+/// The reason why an [`Ask`] failed. It contains no secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Refusal {
     pub(crate) text: String,
+    /// Whether the manifests are at fault. If not, the failure gives no verdict.
     pub(crate) is_violation: bool,
 }
 
 pub(crate) type Replied = Result<Reply, Refusal>;
-/// An ask, and where its reply goes.
+
+/// An [`Ask`], and the channel for its reply.
 pub(crate) type Question = (Ask, oneshot::Sender<Replied>);
 
+/// One answer to a request that a step has sent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Answered {
     pub(crate) text: Hidden<String>,
     pub(crate) json: Hidden<Option<Value>>,
-    /// Of HTTP, or an exit code.
+    /// The HTTP status or the exit code.
     pub(crate) status: Option<i32>,
     pub(crate) is_success: bool,
-    /// The request and its answer, without secrets.
+    /// The request and its answer for display, without secrets.
     pub(crate) shown: String,
 }
 
-/// A value that `Debug` leaves out.
+/// A value that `Debug` prints as `***`.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Hidden<T>(pub(crate) T);
 
@@ -76,27 +83,31 @@ impl<T> fmt::Debug for Hidden<T> {
 }
 
 impl Refusal {
-    /// One that says nothing about the manifests.
+    /// Creates an error that says nothing about the manifests.
     pub(crate) fn no_verdict(text: impl Into<String>) -> Self {
         Self { text: text.into(), is_violation: false }
     }
 
-    /// The message, and below it each cause with its line and its fix.
+    /// Creates an error from the message, followed by each finding with its location and its fix.
     pub(crate) fn explained(message: &str, findings: &[Finding], is_violation: bool) -> Self {
         let mut lines = vec![message.to_owned()];
         for finding in findings {
-            lines.extend(
-                (!message.contains(&finding.text))
-                    .then(|| format!("{}: {}", finding.label(), finding.text)),
-            );
-            lines.extend(finding.place.iter().map(|place| format!("  --> {place}")));
-            lines.extend(finding.fix.iter().map(|fix| format!("  fix: {}", fix.text)));
+            if !message.contains(&finding.text) {
+                lines.push(format!("{}: {}", finding.label(), finding.text));
+            }
+            if let Some(place) = &finding.place {
+                lines.push(format!("  --> {place}"));
+            }
+            if let Some(fix) = &finding.fix {
+                lines.push(format!("  fix: {}", fix.text));
+            }
         }
         Self { text: lines.join("\n"), is_violation }
     }
 }
 
 impl Ask {
+    /// Encodes the request as one line, without the newline.
     pub(super) fn line(&self) -> serde_json::Result<String> {
         encode(self)
     }
@@ -110,9 +121,9 @@ impl FromStr for Ask {
     }
 }
 
-/// Gives the reply to code that may have stopped waiting for it.
-pub(crate) fn answer(asker: oneshot::Sender<Replied>, replied: Replied) {
-    if asker.send(replied).is_err() {
+/// Sends a reply. It is not an error if the receiver has stopped waiting.
+pub(crate) fn answer(reply_to: oneshot::Sender<Replied>, reply: Replied) {
+    if reply_to.send(reply).is_err() {
         tracing::debug!("the reply is no longer awaited");
     }
 }

@@ -22,7 +22,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 pub(crate) use served::{EXAMPLE, Served};
 
-/// Its shape never changes, so that any two versions of the program recognise each other.
+/// Wraps each request and message with the version of the program that wrote it.
+///
+/// Its shape must never change, so that any two versions of the program recognise each other.
 #[derive(Serialize, Deserialize)]
 struct Envelope<T> {
     #[serde(rename = "redis-conformance")]
@@ -30,6 +32,7 @@ struct Envelope<T> {
     body: T,
 }
 
+/// The reason why a line cannot be read as a request or message.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DecodeError {
     #[error("it is not from redis-conformance")]
@@ -47,13 +50,16 @@ fn encode(body: &impl Serialize) -> serde_json::Result<String> {
 }
 
 fn decode<T: DeserializeOwned>(line: &str) -> Result<T, DecodeError> {
-    // A step in Rust may have printed the start of a line.
-    let line = &line[line.find(r#"{"redis-conformance":"#).unwrap_or(0)..];
+    // A step written in Rust may have printed text without a newline before the envelope.
+    let envelope_start = line.find(r#"{"redis-conformance":"#).unwrap_or(0);
+    let line = &line[envelope_start..];
+
     let Ok(Envelope { version, body }) = serde_json::from_str::<Envelope<Value>>(line) else {
         return Err(DecodeError::Foreign);
     };
     if version != VERSION {
         return Err(DecodeError::OtherVersion(version));
     }
+
     serde_json::from_value(body).map_err(DecodeError::OtherBuild)
 }

@@ -1,4 +1,6 @@
-//! What a run tells its caller.
+//! The messages that `verify` sends to the process that started it.
+//!
+//! Each message is one line of JSON on standard output.
 
 use super::{DecodeError, conversation::Replied, decode, encode};
 use crate::verdicts::{ScenarioResult, Verdict};
@@ -9,34 +11,38 @@ use std::{
     str::FromStr,
 };
 
+/// One line of the reply.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// A line that says what a long run waits for.
+    /// A progress line that says what a long run is waiting for.
     Waiting(String),
     /// All scenarios of a test have ended.
     Test { name: String, outcome: TestOutcome },
-    /// A scenario of a comparison has ended. The results at the end may add that another fault
-    /// blocked it.
+    /// A scenario of a comparison has ended. The final results may still mark it as blocked by
+    /// another fault.
     Scenario(Box<ScenarioResult>),
     /// The report, in the format of `--format`.
     Report(String),
-    /// What a comparison came to, and why the run has its exit code.
+    /// The final results of a comparison, and the reason for the exit code.
     Finished { results: Results, reason: String },
-    /// The request of a fixture is understood.
+    /// Confirms to a fixture that its request was understood.
     Accepted,
-    /// To a fixture, before each reply: all remarks of the run so far.
+    /// All remarks of the run so far. Sent to a fixture before each reply.
     Remarks(BTreeSet<String>),
-    /// To a fixture: one for each of its asks.
+    /// The reply to one request of a fixture.
     Reply(Replied),
-    /// The command failed, with all causes. It may follow the results, if cleaning up failed.
+    /// The command failed. Holds the error with all its causes. This message may follow the
+    /// results, if cleaning up failed.
     Failed(String),
 }
 
 impl Message {
+    /// Encodes the message as one line, without the newline.
     pub(crate) fn line(&self) -> serde_json::Result<String> {
         encode(self)
     }
 
+    /// Writes the message to standard output.
     pub(crate) fn send(&self) -> io::Result<()> {
         writeln!(io::stdout(), "{}", self.line()?)
     }
@@ -52,8 +58,8 @@ impl FromStr for Message {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum TestOutcome {
-    /// `notes` are what "ok" would hide: changes of the manifests, warnings, tolerated losses and
-    /// second attempts.
+    /// `notes` lists what a plain "ok" would hide: changes to the manifests, warnings, tolerated
+    /// losses and retries.
     Passed {
         notes: Vec<String>,
     },
@@ -66,7 +72,7 @@ pub(crate) enum TestOutcome {
     },
 }
 
-/// A verdict whose remarks say what they are about.
+/// The results of a run. Unlike in a [`Verdict`], each remark has a kind.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Results {
     pub(crate) scenarios: Vec<ScenarioResult>,
@@ -95,9 +101,9 @@ pub(crate) struct Remark {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RemarkKind {
     Note,
-    /// Something else ran for an image or a container runtime.
+    /// A stand-in ran instead of an image or a container runtime.
     StandIn,
-    /// A program of this machine ran, because the registry did not give the image.
+    /// The image could not be pulled, so a program installed on this machine ran instead.
     FailedPull {
         image: String,
     },

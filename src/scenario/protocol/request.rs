@@ -1,4 +1,6 @@
-//! What a caller asks of a run, beside the flags that a user could give too.
+//! The request that a caller passes to `verify` in a child process.
+//!
+//! It is JSON in one hidden flag, and holds what the ordinary flags cannot express.
 
 use super::{DecodeError, decode, encode};
 use crate::config_file::Use;
@@ -12,20 +14,23 @@ use std::{
 
 /// The hidden flag of `verify` that carries the request.
 const FLAG: &str = "--request=";
+/// The size in bytes above which a list of test names is too long. Linux limits an argument to
+/// 128 KiB.
+const MAX_NAME_BYTES: usize = 64 * 1024;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Test the manifests as they are, with no repaired copy and no documents. The reply ends with
     /// the results.
     Compare(Comparison),
-    /// Test all that the config file names. The reply has the outcome of each test as it comes.
+    /// Test everything that the config file names. The outcome of each test is sent when it ends.
     Tests(TestFilter),
-    /// Do what standard input asks until it ends. The first ask has the steps that start the
-    /// deployment, which may hold a password.
+    /// Serve requests from standard input until it is closed. The steps that start the deployment
+    /// may contain a password. They come as the first of these requests.
     Serve,
 }
 
-/// The tests that run, by their names.
+/// Selects tests by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum TestFilter {
     Only(Vec<String>),
@@ -33,11 +38,11 @@ pub(crate) enum TestFilter {
 }
 
 impl TestFilter {
-    /// Names the skipped tests, so that events which only the run finds still run. Linux limits an
-    /// argument to 128 KiB, so a long list gives way to a shorter one of the selected tests.
+    /// Prefers to list the skipped tests, so that events which are only discovered during the run
+    /// still run. If that list is too long, lists the selected tests, provided they are fewer.
     pub(crate) fn new(selected: Vec<String>, skipped: Vec<String>) -> Self {
-        let is_long = skipped.iter().map(String::len).sum::<usize>() > 64 * 1024;
-        if is_long && selected.len() < skipped.len() {
+        let skipped_bytes: usize = skipped.iter().map(String::len).sum();
+        if skipped_bytes > MAX_NAME_BYTES && selected.len() < skipped.len() {
             Self::Only(selected)
         } else {
             Self::Skip(skipped)
@@ -52,30 +57,32 @@ impl TestFilter {
     }
 }
 
+/// The options of a run that tests one side of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Comparison {
     /// Replaces `uses` of the config file.
     pub(crate) uses: Option<BTreeMap<String, Use>>,
-    /// Redis workloads whose events are skipped, if there are others.
+    /// The unchanged Redis workloads. Their events are skipped if there are other Redis workloads.
     pub(crate) unchanged: Vec<String>,
-    /// The only releases to render, also within other releases; all if empty.
+    /// The only releases to render, including those within other releases. Empty means all.
     pub(crate) releases: Vec<String>,
-    /// The manifests of `--from` already hold their version of the objects of `--with`.
+    /// Whether the manifests of `--from` already hold their version of the objects of `--with`.
     pub(crate) is_old_supplied: bool,
-    /// By system, what replaces `features` of the config file.
+    /// Replaces `features` of the config file. The key is the name of the system.
     pub(crate) features: BTreeMap<String, PathBuf>,
-    /// The fingerprints of the only scenarios to run.
+    /// The fingerprints of the only scenarios to run. `None` means all.
     pub(crate) scenarios: Option<BTreeSet<String>>,
 }
 
 impl Request {
+    /// Encodes the request as a command-line argument.
     pub(super) fn argument(&self) -> serde_json::Result<String> {
         Ok(format!("{FLAG}{}", encode(self)?))
     }
 
-    /// Whether an argument is this very request, from this version.
+    /// Whether an argument is exactly this request, as this version encodes it.
     pub(crate) fn is_written_as(&self, argument: &OsStr) -> bool {
-        self.argument().is_ok_and(|own| argument.as_encoded_bytes() == own.as_bytes())
+        self.argument().is_ok_and(|encoded| argument.as_encoded_bytes() == encoded.as_bytes())
     }
 
     /// Whether an argument is a request, even one that this version cannot read.

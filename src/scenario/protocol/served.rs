@@ -1,5 +1,7 @@
-//! Starts the program for a fixture, and passes questions to it. The run ends with its standard
-//! input, so also with a killed test.
+//! Starts `verify` for a test fixture, and forwards the fixture's requests to it.
+//!
+//! A thread writes each request to the child's standard input and waits for the reply. The child
+//! exits when its standard input is closed, so it also exits if the test is killed.
 
 use super::{
     DecodeError, Message, Request, VERSION,
@@ -12,192 +14,225 @@ use std::{
     ffi::{OsStr, OsString},
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
     os::unix::process::CommandExt as _,
-    process::{Child, ChildStdin, ChildStdout, Command, Stdio},
+    process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio},
     sync::{Arc, Mutex, PoisonError},
     thread::{self, JoinHandle},
 };
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// The file with which a team's crate has the program.
+/// The example file that makes Cargo build the program in a team's crate.
 pub(crate) const EXAMPLE: &str = "examples/redis-conformance.rs";
-/// How much of the log is shown if the run sent no error.
-const LAST_LINES: usize = 20;
+/// The folder with the source of this library.
+const SOURCE: &str = env!("CARGO_MANIFEST_DIR");
+/// The number of log lines that are shown if the child sent no error.
+const SHOWN_LOG_LINES: usize = 20;
 
-type Input = Arc<Mutex<Option<ChildStdin>>>;
+/// The child's standard input. `None` once it is closed.
+type SharedStdin = Arc<Mutex<Option<ChildStdin>>>;
 
-/// A run that serves one deployment. Dropping it waits for its end, so the sender of its questions
-/// must be dropped first.
+/// A handle to a child process that serves one deployment.
+///
+/// Dropping it waits for the child to exit, so the sender of the requests must be dropped first.
 pub(crate) struct Served {
-    input: Input,
+    stdin: SharedStdin,
     thread: Option<JoinHandle<()>>,
 }
 
-/// The program's end of the conversation.
-struct Program {
+/// The child process, with its pipes and what it has sent so far.
+struct FixtureProcess {
+    /// The name of the program, for messages.
     name: String,
     child: Child,
-    input: Input,
-    output: BufReader<ChildStdout>,
-    log: Option<JoinHandle<String>>,
+    stdin: SharedStdin,
+    stdout: BufReader<ChildStdout>,
+    /// The thread that collects the child's standard error.
+    log_reader: Option<JoinHandle<String>>,
+    /// Whether the child has confirmed that it speaks our protocol.
     has_accepted: bool,
-    /// Those that were shown.
-    remarks: BTreeSet<String>,
+    shown_remarks: BTreeSet<String>,
     error: Option<String>,
 }
 
 impl Served {
-    /// The first question has the steps that start the deployment.
+    /// Starts the child. `first_question` holds the steps that start the deployment.
     pub(crate) fn start(
         program: &OsStr,
         arguments: &[OsString],
-        (first, starter): Question,
-        mut questions: UnboundedReceiver<Question>,
+        first_question: Question,
+        questions: UnboundedReceiver<Question>,
     ) -> Result<Self, Refusal> {
-        let name = program.display().to_string();
-        let refusal = |error: io::Error| {
-            Refusal::no_verdict(format!(
-                "the program {name} cannot be started: {error}\n{}",
-                installation()
-            ))
-        };
-        let mut command = Command::new(program);
-        command
-            .arg("verify")
-            .arg(Request::Serve.argument().map_err(|error| refusal(error.into()))?)
-            .args(arguments);
-        // It must outlive a signal to the test's group, or it could not clean up.
-        command.process_group(0);
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .map_err(refusal)?;
-        let (stdout, mut stderr) = child
-            .stdout
-            .take()
-            .zip(child.stderr.take())
-            .ok_or_else(|| refusal(io::ErrorKind::BrokenPipe.into()))?;
-        let input = Arc::new(Mutex::new(child.stdin.take()));
-        let log = thread::Builder::new().spawn(move || {
-            let mut bytes = Vec::new();
-            stderr.read_to_end(&mut bytes).map_or_else(
-                |error| error.to_string(),
-                |_| String::from_utf8_lossy(&bytes).into_owned(),
-            )
-        });
-        let (output, log) = (BufReader::new(stdout), Some(log.map_err(refusal)?));
-        let mut program = Program {
-            name: name.clone(),
-            child,
-            input: Arc::clone(&input),
-            output,
-            log,
-            has_accepted: false,
-            remarks: BTreeSet::new(),
-            error: None,
-        };
-        let thread = thread::Builder::new().spawn(move || {
-            answer(starter, program.ask(&first));
-            while let Some((ask, asker)) = questions.blocking_recv() {
-                answer(asker, program.ask(&ask));
-            }
-            program.finish();
-        });
-        Ok(Self { input, thread: Some(thread.map_err(refusal)?) })
+        let process = FixtureProcess::spawn(program, arguments)
+            .map_err(|error| start_failure(program, &error))?;
+        let stdin = Arc::clone(&process.stdin);
+
+        let thread = thread::Builder::new()
+            .spawn(move || process.serve(first_question, questions))
+            .map_err(|error| start_failure(program, &error))?;
+        Ok(Self { stdin, thread: Some(thread) })
     }
 }
 
 impl Drop for Served {
     fn drop(&mut self) {
-        close(&self.input);
-        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+        close(&self.stdin);
+        if let Some(thread) = self.thread.take()
+            && thread.join().is_err()
+        {
             tracing::debug!("the thread of a fixture panicked, which the panic hook has told");
         }
     }
 }
 
-fn close(input: &Input) {
-    drop(input.lock().unwrap_or_else(PoisonError::into_inner).take());
-}
+impl FixtureProcess {
+    fn spawn(program: &OsStr, arguments: &[OsString]) -> io::Result<Self> {
+        let mut command = Command::new(program);
+        command.arg("verify").arg(Request::Serve.argument()?).args(arguments);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        // The child must survive a signal to the test's process group, or it could not clean up.
+        command.process_group(0);
+        let mut child = command.spawn()?;
 
-impl Program {
-    /// The reply, or why the program has ended without one.
-    fn ask(&mut self, ask: &Ask) -> Replied {
-        let line = ask.line().map_err(|error| Refusal::no_verdict(error.to_string()))? + "\n";
-        let written = self
-            .input
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .as_mut()
-            .map(|input| input.write_all(line.as_bytes()));
-        if let Some(Err(error)) = written {
+        let Some((stdout, stderr)) = child.stdout.take().zip(child.stderr.take()) else {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        };
+        let stdin = Arc::new(Mutex::new(child.stdin.take()));
+        let log_reader = thread::Builder::new().spawn(move || read_log(stderr))?;
+
+        Ok(Self {
+            name: program.display().to_string(),
+            child,
+            stdin,
+            stdout: BufReader::new(stdout),
+            log_reader: Some(log_reader),
+            has_accepted: false,
+            shown_remarks: BTreeSet::new(),
+            error: None,
+        })
+    }
+
+    /// Forwards each request and its reply until the channel is closed.
+    fn serve(mut self, first_question: Question, mut questions: UnboundedReceiver<Question>) {
+        let (first_request, reply_to) = first_question;
+        answer(reply_to, self.ask(&first_request));
+
+        while let Some((request, reply_to)) = questions.blocking_recv() {
+            answer(reply_to, self.ask(&request));
+        }
+        self.finish();
+    }
+
+    /// Sends a request. Returns the reply, or the reason why the child exited without one.
+    fn ask(&mut self, request: &Ask) -> Replied {
+        let line = request.line().map_err(|error| Refusal::no_verdict(error.to_string()))? + "\n";
+        if let Err(error) = write_if_open(&self.stdin, &line) {
             tracing::debug!(%error, "the program has ended, and its output says why");
         }
+
         self.next_reply().unwrap_or_else(|| Err(Refusal::no_verdict(self.failure())))
     }
 
+    /// Reads messages up to the next reply. Returns `None` if the output ends first.
     fn next_reply(&mut self) -> Option<Replied> {
-        for line in (&mut self.output).split(b'\n').map_while(Result::ok) {
+        for line in (&mut self.stdout).split(b'\n').map_while(Result::ok) {
             match decode(&String::from_utf8_lossy(&line)) {
                 Ok(Message::Accepted) => self.has_accepted = true,
-                Ok(Message::Remarks(all)) => {
-                    all.difference(&self.remarks)
-                        .for_each(|remark| eprintln!("note: {}", inert(remark)));
-                    self.remarks.extend(all);
+                Ok(Message::Remarks(remarks)) => {
+                    for remark in remarks.difference(&self.shown_remarks) {
+                        eprintln!("note: {}", inert(remark));
+                    }
+                    self.shown_remarks.extend(remarks);
                 }
-                Ok(Message::Reply(replied)) if self.has_accepted => return Some(replied),
+                Ok(Message::Reply(reply)) if self.has_accepted => return Some(reply),
                 // Later errors follow from the first.
-                Ok(Message::Failed(error)) => self.error = self.error.take().or(Some(error)),
+                Ok(Message::Failed(error)) => {
+                    self.error.get_or_insert(error);
+                }
                 Ok(_) | Err(DecodeError::Foreign) => {}
-                // It is of another build, so no later reply counts. It would wait for the next
-                // question.
+                // The child is another build, so no later reply counts. Close its input, or it
+                // would wait for the next request.
                 Err(error) => {
-                    close(&self.input);
-                    (self.error, self.has_accepted) = (
-                        Some(format!("the reply of {} cannot be read: {error}", self.name)),
-                        false,
-                    );
+                    close(&self.stdin);
+                    self.error =
+                        Some(format!("the reply of {} cannot be read: {error}", self.name));
+                    self.has_accepted = false;
                 }
             }
         }
         None
     }
 
+    /// Explains why the child has exited. If it never accepted the request, adds how to install the
+    /// right build.
     fn failure(&mut self) -> String {
-        if self.error.is_none() {
-            let log = self.log.take().and_then(|log| log.join().ok()).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            let last = lines[lines.len().saturating_sub(LAST_LINES)..].join("\n");
-            self.error = Some(
-                format!("{} has ended without a reply\n{last}", self.name).trim_end().to_owned(),
-            );
-        }
-        let remedy = (!self.has_accepted).then(installation);
-        self.error.iter().cloned().chain(remedy).collect::<Vec<_>>().join("\n")
+        let error = self.error.take().unwrap_or_else(|| self.error_from_log());
+        self.error = Some(error.clone());
+
+        if self.has_accepted { error } else { [error, installation_hint()].join("\n") }
     }
 
-    /// Waits for the end, and shows what could not be cleaned up.
+    /// Builds an error message from the end of the log, for a child that sent no error.
+    fn error_from_log(&mut self) -> String {
+        let log = self.log_reader.take().and_then(|reader| reader.join().ok()).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().collect();
+        let first_shown = lines.len().saturating_sub(SHOWN_LOG_LINES);
+        let tail = lines[first_shown..].join("\n");
+
+        format!("{} has ended without a reply\n{tail}", self.name).trim_end().to_owned()
+    }
+
+    /// Waits for the child to exit, and warns if it could not clean up.
     fn finish(mut self) {
-        let was_told = self.error.is_some();
+        let is_error_reported = self.error.is_some();
         while self.next_reply().is_some() {}
-        let error = self.child.wait().err().map(|error| error.to_string());
-        if let Some(error) = error.or(self.error.filter(|_| !was_told)) {
+
+        if let Err(error) = self.child.wait() {
             eprintln!("warning: {error}");
+        } else if !is_error_reported && let Some(cleanup_error) = &self.error {
+            eprintln!("warning: {cleanup_error}");
         }
     }
 }
 
-/// Cargo keeps the source of this library, and a program that is built from it speaks the same
-/// protocol.
-fn installation() -> String {
-    let enabled = build::target_features();
-    let features = if enabled.is_empty() {
+fn write_if_open(stdin: &SharedStdin, line: &str) -> io::Result<()> {
+    let mut stdin = stdin.lock().unwrap_or_else(PoisonError::into_inner);
+    match stdin.as_mut() {
+        Some(pipe) => pipe.write_all(line.as_bytes()),
+        None => Ok(()),
+    }
+}
+
+fn close(stdin: &SharedStdin) {
+    drop(stdin.lock().unwrap_or_else(PoisonError::into_inner).take());
+}
+
+/// Reads the child's standard error to its end. If that fails, returns the error's text instead.
+fn read_log(mut stderr: ChildStderr) -> String {
+    let mut bytes = Vec::new();
+    match stderr.read_to_end(&mut bytes) {
+        Ok(_) => String::from_utf8_lossy(&bytes).into_owned(),
+        Err(error) => error.to_string(),
+    }
+}
+
+fn start_failure(program: &OsStr, error: &io::Error) -> Refusal {
+    let name = program.display();
+    Refusal::no_verdict(format!(
+        "the program {name} cannot be started: {error}\n{}",
+        installation_hint()
+    ))
+}
+
+/// Explains how to get a program that matches this library. Cargo keeps the source of the library,
+/// and a program that is built from that source speaks the same protocol.
+fn installation_hint() -> String {
+    let features = build::target_features();
+    let features_flag = if features.is_empty() {
         String::new()
     } else {
-        format!(" --features {}", enabled.join(","))
+        format!(" --features {}", features.join(","))
     };
-    let command = format!("cargo install --locked --path '{SOURCE}'{features}");
+    let command = format!("cargo install --locked --path '{SOURCE}'{features_flag}");
+
     let main = "fn main() -> std::process::ExitCode { redis_conformance::cli::main() }";
     format!(
         "this library needs redis-conformance {VERSION}. `cargo test` builds it if your crate has \
@@ -205,5 +240,3 @@ fn installation() -> String {
          in REDIS_CONFORMANCE. To install it instead, run: {command}"
     )
 }
-
-const SOURCE: &str = env!("CARGO_MANIFEST_DIR");

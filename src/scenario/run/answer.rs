@@ -1,5 +1,7 @@
-//! Makes an answer of each violation: an error with the document's section, what was seen, the line
-//! and the change.
+//! Turns each violation into an error that the user can act on.
+//!
+//! The error names the section of the document that states the guarantee, what was observed, the
+//! line in the manifests and the fix.
 
 use crate::{
     scenario::{
@@ -13,66 +15,104 @@ use crate::{
     },
 };
 
-/// Completes the findings of a result. `advice` is that of the step that failed; a cause that a
-/// rule found comes first.
+/// Completes the findings of a result. `advice` comes from the step that failed. A cause that a
+/// rule has found takes precedence over it.
 pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Advice) {
-    // The lines that a repair has added are not in the user's files.
-    let of_findings = result.findings.iter_mut().flat_map(|finding| &mut finding.place);
-    for place in of_findings.chain(&mut result.manifests).chain(&mut advice.place) {
-        *place = case.subject.starts.original_place(place.clone());
-    }
-    let mut repaired = case.subject.repaired_errors();
-    if let Some(error) =
-        repaired.first().filter(|_| case.is_tagged(DEPLOYS) && result.outcome == Outcome::Passed)
-    {
-        let verb = if case.subject.build_repairs().is_empty() { "starts" } else { "builds" };
-        let step = result.steps.first().map(|step| step.text.clone()).unwrap_or_default();
-        result.outcome = Outcome::Failed {
-            step,
-            message: format!("only a repaired copy of the manifests {verb}"),
-        };
-        (result.cause, result.manifests) = (None, Vec::from_iter(error.place.clone()));
+    map_to_original_lines(case, result, &mut advice);
+
+    let mut repaired_errors = case.subject.repaired_errors();
+    let claims_to_deploy = case.is_tagged(DEPLOYS) && result.outcome == Outcome::Passed;
+    if claims_to_deploy && let Some(error) = repaired_errors.first() {
+        fail_because_of_repair(case, result, error);
         advice = Advice { fix: error.fix.clone(), place: error.place.clone() };
     }
-    if let (Outcome::Failed { message, .. }, None) = (&result.outcome, &result.survival) {
-        if result.errors().next().is_none() {
-            let seen = result.cause.as_ref().map_or(message, |cause| &cause.text);
-            let warning = advice.into_warning(case, result.title(), seen);
-            result.findings.push(Finding {
-                severity: Severity::Error,
-                subject: case.promise.clone(),
-                ..warning
-            });
-        } else if let Some(cause) =
-            result.findings.iter_mut().find(|finding| finding.severity == Severity::Error)
-        {
-            cause.fix = cause.fix.take().or(advice.fix);
-        }
+
+    if result.survival.is_none() {
+        add_advice(case, result, advice);
     }
-    let (failed_step, _) = step_and_message(&result.outcome);
-    for finding in &mut result.findings {
-        let mut guarantees =
-            case.subject.system.documents.iter().flat_map(|feature| &feature.guarantees);
-        let step = if finding.severity == Severity::Error { failed_step } else { "" };
-        finding.citation = guarantees
-            .find(|guarantee| guarantee.id == case.guarantee)
-            .and_then(|own| own.citation_of(step).map(Box::new));
-    }
-    // A repair that did not help leaves its fault as the cause.
-    repaired.retain(|error| {
-        !result.causes().any(|cause| cause.has_cause_of(error) && cause.place == error.place)
-    });
-    result.findings.extend(repaired);
+    add_citations(case, result);
+
+    // If a repair did not help, its fault is already reported as the cause.
+    repaired_errors.retain(|error| !is_reported_as_cause(result, error));
+    result.findings.extend(repaired_errors);
+
     withdraw_if_blocked(case, result);
 }
 
-/// A blocked guarantee is not violated, so no error names it or its section. A mutant may be killed
-/// by a precondition.
+/// Maps each location from the repaired copy back to the user's files, which lack the lines that a
+/// repair has added.
+fn map_to_original_lines(case: &Case, result: &mut ScenarioResult, advice: &mut Advice) {
+    let finding_places = result.findings.iter_mut().flat_map(|finding| &mut finding.place);
+    for place in finding_places.chain(&mut result.manifests).chain(&mut advice.place) {
+        *place = case.subject.starts.original_place(place.clone());
+    }
+}
+
+/// Fails a scenario that checks whether the manifests deploy, because only a repaired copy does.
+fn fail_because_of_repair(case: &Case, result: &mut ScenarioResult, error: &Finding) {
+    let verb = if case.subject.build_repairs().is_empty() { "starts" } else { "builds" };
+    let step = result.steps.first().map(|step| step.text.clone()).unwrap_or_default();
+
+    result.outcome =
+        Outcome::Failed { step, message: format!("only a repaired copy of the manifests {verb}") };
+    result.cause = None;
+    result.manifests = Vec::from_iter(error.place.clone());
+}
+
+/// Gives a failed result an error that is built from the advice. If the result has an error
+/// already, the advice only supplies a missing fix.
+fn add_advice(case: &Case, result: &mut ScenarioResult, advice: Advice) {
+    let Outcome::Failed { message, .. } = &result.outcome else { return };
+
+    if result.errors().next().is_none() {
+        let observed = result.cause.as_ref().map_or(message, |cause| &cause.text);
+        let warning = advice.into_warning(case, result.title(), observed);
+        let error = Finding { severity: Severity::Error, subject: case.promise.clone(), ..warning };
+        result.findings.push(error);
+        return;
+    }
+
+    let first_error =
+        result.findings.iter_mut().find(|finding| finding.severity == Severity::Error);
+    if let Some(error) = first_error
+        && error.fix.is_none()
+    {
+        error.fix = advice.fix;
+    }
+}
+
+/// Makes each finding cite the section of the document that states the case's guarantee.
+fn add_citations(case: &Case, result: &mut ScenarioResult) {
+    let documents = &case.subject.system.documents;
+    let guarantee = documents
+        .iter()
+        .flat_map(|document| &document.guarantees)
+        .find(|guarantee| guarantee.id == case.guarantee);
+
+    let (failed_step, _) = step_and_message(&result.outcome);
+    for finding in &mut result.findings {
+        let step = if finding.severity == Severity::Error { failed_step } else { "" };
+        let citation = guarantee.and_then(|guarantee| guarantee.citation_of(step));
+        finding.citation = citation.map(Box::new);
+    }
+}
+
+fn is_reported_as_cause(result: &ScenarioResult, error: &Finding) -> bool {
+    result.causes().any(|cause| cause.has_cause_of(error) && cause.place == error.place)
+}
+
+/// Removes the guarantee's own errors and all citations from a blocked result, because a blocked
+/// guarantee is not violated. Results of mutants stay as they are: a precondition may kill a
+/// mutant.
 pub(super) fn withdraw_if_blocked(case: &Case, result: &mut ScenarioResult) {
-    if result.is_blocked() && case.mutant.is_none() {
-        result.findings.retain(|finding| {
-            finding.id != result.guarantee || finding.severity != Severity::Error
-        });
-        result.findings.iter_mut().for_each(|finding| finding.citation = None);
+    if !result.is_blocked() || case.mutant.is_some() {
+        return;
+    }
+
+    result
+        .findings
+        .retain(|finding| finding.id != result.guarantee || finding.severity != Severity::Error);
+    for finding in &mut result.findings {
+        finding.citation = None;
     }
 }

@@ -1,4 +1,7 @@
 //! Decides whether a case runs again, and why.
+//!
+//! A case is retried if our own load may have caused its failure, or if it can get further on
+//! repaired manifests. A retry can excuse a slow time, but it never hides lost writes.
 
 use super::{Round, end::End, load::Throttle};
 use crate::{
@@ -14,60 +17,68 @@ use crate::{
     verdicts::{Outcome, Qualifier, ScenarioResult, doubt::Doubt, finding::Finding},
 };
 
+/// A retry after a stall may use the usual number of jobs divided by this.
+const RETRY_JOBS_DIVISOR: usize = 4;
+
 /// One run of a case.
 #[derive(Clone)]
 pub(super) struct Attempt {
     /// The index of the case.
     pub(super) index: usize,
-    /// From 1.
+    /// The number of this attempt, starting at 1.
     number: usize,
-    /// Why an earlier attempt gave no verdict.
+    /// The reason why an earlier attempt gave no verdict.
     pub(super) reason: Option<String>,
+    /// Whether no other case may run at the same time.
     is_alone: bool,
-    earlier: Earlier,
+    earlier: EarlierAttempts,
 }
 
-/// What a repetition does not excuse.
+/// The observations of earlier attempts that still count after a retry.
 #[derive(Clone, Default)]
-struct Earlier {
+struct EarlierAttempts {
     /// The result of an attempt that lost writes.
     loss: Option<Box<ScenarioResult>>,
+    /// The reason why it is unknown whether an attempt lost writes.
     doubt: Option<Doubt>,
-    /// What the attempts that were only late have observed.
+    /// The warnings of the attempts that only exceeded a time limit.
     warnings: Vec<Finding>,
 }
 
-/// Why the result of an attempt does not count.
+/// The reason why the result of an attempt does not count, and how the case runs again.
 pub(super) enum Retry {
-    /// The machine stalled or was overloaded. It happens only once.
-    WithFewerJobs {
-        message: String,
-        writes: Writes,
-    },
+    /// The machine stalled or was overloaded. A case gets this retry only once.
+    WithFewerJobs { message: String, writes: Writes },
     /// A time limit was exceeded while other scenarios ran.
-    Alone {
-        message: String,
-        has_loss: bool,
-    },
+    Alone { message: String, has_loss: bool },
+    /// The manifests have a fault that is repaired in the next round's copy.
     OnRepairedCopy,
+    /// A metrics exporter crashes, and is left out next time.
     WithoutExporter,
 }
 
 impl Attempt {
     pub(super) fn first(index: usize) -> Self {
-        Self { index, number: 1, reason: None, is_alone: false, earlier: Earlier::default() }
+        Self {
+            index,
+            number: 1,
+            reason: None,
+            is_alone: false,
+            earlier: EarlierAttempts::default(),
+        }
     }
 
+    /// Returns the attempt that follows this one, which ended with `result`.
     pub(super) fn next(&self, retry: Retry, result: &ScenarioResult) -> Self {
         let mut next = Self { number: self.number + 1, ..self.clone() };
-        if let Retry::WithFewerJobs { writes: Writes::Lost(_), .. }
-        | Retry::Alone { has_loss: true, .. } = retry
-        {
+        if retry.has_loss() {
             next.earlier.loss = Some(Box::new(result.clone()));
         }
+
         match retry {
             Retry::WithFewerJobs { message, writes } => {
-                // The repetition may fail in another way, and its result then replaces this one.
+                // The reason names the loss, because the retry may fail in another way. Its result
+                // then replaces this one.
                 next.reason = Some(match &writes {
                     Writes::Lost(loss) if !message.contains(loss.as_str()) => {
                         format!("{message}; {loss}")
@@ -82,51 +93,57 @@ impl Attempt {
                 next.reason =
                     Some(format!("beside other scenarios, {message}; it ran again alone"));
                 next.is_alone = true;
-                next.earlier.warnings.extend(
-                    result
-                        .findings()
-                        .into_iter()
-                        .filter(|finding| finding.severity == Severity::Warning),
-                );
+
+                let findings = result.findings().into_iter();
+                let warnings = findings.filter(|finding| finding.severity == Severity::Warning);
+                next.earlier.warnings.extend(warnings);
             }
             Retry::OnRepairedCopy | Retry::WithoutExporter => {}
         }
         next
     }
 
-    /// Takes the attempts of the next round. Those that may have the fewest jobs come last.
-    pub(super) fn take_round(open: &mut Vec<Self>) -> Vec<Self> {
-        let most_jobs = open.iter().map(|attempt| attempt.jobs(usize::MAX)).max();
-        open.extract_if(.., |attempt| Some(attempt.jobs(usize::MAX)) == most_jobs).collect()
+    /// Removes and returns the attempts of the next round: those that allow the most jobs.
+    pub(super) fn take_round(pending: &mut Vec<Self>) -> Vec<Self> {
+        let most_jobs = pending.iter().map(|attempt| attempt.jobs(usize::MAX)).max();
+        pending.extract_if(.., |attempt| Some(attempt.jobs(usize::MAX)) == most_jobs).collect()
     }
 
-    /// The most jobs that its round may have.
-    pub(super) fn jobs(&self, of_run: usize) -> usize {
+    /// Returns the maximum number of jobs in this attempt's round, given the limit of the whole
+    /// run.
+    pub(super) fn jobs(&self, run_limit: usize) -> usize {
         if self.is_alone {
-            return 1;
+            1
+        } else if self.reason.is_some() {
+            // The load of the first round may have caused the stall.
+            Throttle::up_to(run_limit).jobs.div_ceil(RETRY_JOBS_DIVISOR)
+        } else {
+            run_limit
         }
-        // The load of the first round may have caused the stall.
-        if self.reason.is_some() { Throttle::up_to(of_run).jobs.div_ceil(4) } else { of_run }
     }
 
-    /// A repetition excuses a time, and never a loss. If only an earlier attempt lost writes, its
-    /// result counts, with the new time.
+    /// Merges the losses, doubts and warnings of earlier attempts into the result.
+    ///
+    /// A retry excuses a slow time, but never a loss. If only an earlier attempt lost writes, that
+    /// attempt's result counts, with the new outage time.
     pub(super) fn keep_what_was_seen_earlier(&self, result: &mut ScenarioResult) {
-        let is_bad_too = matches!(result.outcome, Outcome::Failed { .. })
-            || result.survival.as_ref().is_some_and(|event| event.loses());
-        if let Some(mut earlier) = self.earlier.loss.clone().filter(|_| !is_bad_too) {
-            if let Some(event) = earlier.survival.as_mut().filter(|event| event.down_ms.is_some()) {
-                event.down_ms = result.survival.as_ref().and_then(|repeated| repeated.down_ms);
-            }
-            *result = ScenarioResult { retried: result.retried.take(), ..*earlier };
+        let has_failed = matches!(result.outcome, Outcome::Failed { .. });
+        let has_loss = result.survival.as_ref().is_some_and(|event| event.loses());
+        let is_bad_too = has_failed || has_loss;
+        if !is_bad_too && let Some(earlier_result) = &self.earlier.loss {
+            restore_earlier_result(result, earlier_result);
         }
-        if let Some(doubt) = self.earlier.doubt.filter(|_| result.outcome == Outcome::Passed) {
+
+        if let Some(doubt) = self.earlier.doubt
+            && result.outcome == Outcome::Passed
+        {
             doubt_writes(result, doubt);
         }
-        let findings = result
-            .survival
-            .as_mut()
-            .map_or(&mut result.findings, |event| &mut event.details.findings);
+
+        let findings = match &mut result.survival {
+            Some(event) => &mut event.details.findings,
+            None => &mut result.findings,
+        };
         for warning in &self.earlier.warnings {
             if !findings.iter().any(|finding| finding.has_cause_of(warning)) {
                 findings.push(warning.clone());
@@ -134,7 +151,8 @@ impl Attempt {
         }
     }
 
-    /// Why the case must run again after this attempt. The deployment must still be up.
+    /// Returns the reason why the case must run again after this attempt, if there is one. The
+    /// deployment must still be up.
     pub(super) async fn retry(
         &self,
         case: &Case,
@@ -142,22 +160,43 @@ impl Attempt {
         end: &End,
         overload: Option<&str>,
     ) -> Option<Retry> {
-        if let Some(retry) = Retry::after_load(end, overload).filter(|_| self.reason.is_none()) {
+        if self.reason.is_none()
+            && let Some(retry) = Retry::after_load(end, overload)
+        {
             return Some(retry);
         }
+
         if world.awaits_repair() {
             return Some(Retry::OnRepairedCopy);
         }
-        // Each copy shows again which exporters crash.
-        let is_first_of_copy = self.number <= 1 + 2 * case.subject.starts.repaired_faults().len();
+
+        // Each repaired copy must show again which exporters crash, so it may take two more
+        // attempts.
+        let repair_count = case.subject.starts.repaired_faults().len();
+        let is_first_on_copy = self.number <= 1 + 2 * repair_count;
         let has_crashing_exporter = end.failure.is_some() && world.has_crashing_exporter().await;
-        (has_crashing_exporter && is_first_of_copy).then_some(Retry::WithoutExporter)
+        if has_crashing_exporter && is_first_on_copy {
+            return Some(Retry::WithoutExporter);
+        }
+        None
     }
 }
 
-/// Limits a pass that follows an attempt whose writes are unknown.
+/// Replaces the result with an earlier one, but keeps its outage time and its reason for the retry.
+fn restore_earlier_result(result: &mut ScenarioResult, earlier: &ScenarioResult) {
+    let mut restored = earlier.clone();
+    if let Some(event) = &mut restored.survival
+        && event.down_ms.is_some()
+    {
+        event.down_ms = result.survival.as_ref().and_then(|repeated| repeated.down_ms);
+    }
+    restored.retried = result.retried.take();
+    *result = restored;
+}
+
+/// Qualifies a pass, because it is unknown whether an earlier attempt lost writes.
 fn doubt_writes(result: &mut ScenarioResult, doubt: Doubt) {
-    let record = Assumption::new(
+    let assumption = Assumption::new(
         Kind::Repeated,
         Effect::Narrows,
         "Redis in the first attempt",
@@ -165,35 +204,38 @@ fn doubt_writes(result: &mut ScenarioResult, doubt: Doubt) {
     );
     match &mut result.survival {
         Some(event) => event.details.doubt = Some(doubt),
-        None => result.qualify(vec![Qualifier::of(&record)]),
+        None => result.qualify(vec![Qualifier::of(&assumption)]),
     }
-    result.assumed.push(record);
+    result.assumed.push(assumption);
 }
 
 impl Retry {
-    /// For a stall, and for what an overload explains better than the manifests do.
+    /// Returns a retry if the machine stalled, or if an overload explains the failure better than
+    /// the manifests do. `overload` describes the overload, if there was one.
     fn after_load(end: &End, overload: Option<&str>) -> Option<Self> {
         let failure = end.failure.as_ref()?;
         let has_loss = failure.has_loss();
         let is_explained = has_loss || failure.cause().is_some() || !failure.findings().is_empty();
+        let is_unexplained_timeout = !is_explained && failure.is_due_to(Circumstance::Timeout);
+
         let message = match &end.outcome {
             Outcome::Broken { message, .. } if failure.is_due_to(Circumstance::Stall) => {
                 message.clone()
             }
-            Outcome::Failed { .. } if is_explained || !failure.is_due_to(Circumstance::Timeout) => {
-                return None;
-            }
+            Outcome::Failed { .. } if !is_unexplained_timeout => return None,
             Outcome::Broken { message, .. } | Outcome::Failed { message, .. } => {
-                format!("{}: {message}", overload?)
+                let overload = overload?;
+                format!("{overload}: {message}")
             }
             _ => return None,
         };
+
         let writes = if has_loss { Writes::Lost(message.clone()) } else { Writes::Kept };
         Some(Self::WithFewerJobs { message, writes })
     }
 
-    /// Looks for lost writes in an attempt that ended before its steps did so, and names them in
-    /// its outcome.
+    /// Checks for lost writes, because the attempt may have ended before its steps did that check.
+    /// Adds any loss to the retry and to the message of the outcome.
     pub(super) async fn with_lost_writes(
         self,
         round: &Round<'_>,
@@ -202,34 +244,45 @@ impl Retry {
         end: &mut End,
     ) -> Self {
         let Self::WithFewerJobs { message, writes: Writes::Kept } = self else { return self };
+
         let max_loss = |redis: &str| (round.limits)(&case.subject.system.name, redis).max_loss;
         let writes = whole_run::check_writes(world, max_loss).await;
         if let Writes::Lost(loss) = &writes
             && !message.contains(loss.as_str())
-            && let Outcome::Broken { message: seen, .. } | Outcome::Failed { message: seen, .. } =
-                &mut end.outcome
         {
-            *seen = format!("{seen}; {loss}");
+            append_to_message(&mut end.outcome, loss);
         }
         Self::WithFewerJobs { message, writes }
     }
 
+    /// Returns the retry for a scenario that failed only because a step exceeded its time limit.
     pub(super) fn after_late_step(end: &End) -> Option<Self> {
         let Outcome::Failed { message, .. } = &end.outcome else { return None };
         Some(Self::Alone { message: message.clone(), has_loss: false })
     }
 
-    /// For an event that would fail only by `max-outage`.
+    /// Returns a retry for an event that ran beside other cases and would fail only by
+    /// `max-outage`.
     pub(super) fn after_long_outage(round: &Round<'_>, result: &ScenarioResult) -> Option<Self> {
-        let event = result
-            .survival
-            .as_ref()
-            .filter(|_| round.is_crowded && result.outcome == Outcome::Passed)?;
-        let message = (round.limits)(&result.system, &event.redis).long_outage(event)?;
+        if !round.is_crowded || result.outcome != Outcome::Passed {
+            return None;
+        }
+
+        let event = result.survival.as_ref()?;
+        let limits = (round.limits)(&result.system, &event.redis);
+        let message = limits.long_outage(event)?;
         Some(Self::Alone { message, has_loss: event.loses() })
     }
 
-    /// What the progress shows meanwhile.
+    fn has_loss(&self) -> bool {
+        match self {
+            Self::WithFewerJobs { writes, .. } => matches!(writes, Writes::Lost(_)),
+            Self::Alone { has_loss, .. } => *has_loss,
+            Self::OnRepairedCopy | Self::WithoutExporter => false,
+        }
+    }
+
+    /// Returns the text that the progress display shows until the retry starts.
     pub(super) fn status(&self) -> &'static str {
         match self {
             Self::WithFewerJobs { .. } => "waits to run again with fewer jobs",
@@ -237,6 +290,13 @@ impl Retry {
             Self::OnRepairedCopy => "waits to run again on a repaired copy",
             Self::WithoutExporter => "waits to run again without the exporter that crashes",
         }
+    }
+}
+
+/// Appends the text to the message of a failed or broken outcome.
+fn append_to_message(outcome: &mut Outcome, text: &str) {
+    if let Outcome::Broken { message, .. } | Outcome::Failed { message, .. } = outcome {
+        *message = format!("{message}; {text}");
     }
 }
 

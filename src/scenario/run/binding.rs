@@ -1,4 +1,7 @@
-//! Finds the function of each step, and names the steps that have none or more than one meaning.
+//! Binds each step of a scenario to the function that implements it.
+//!
+//! It also reports the steps that are undefined or ambiguous, and the team's step definitions that
+//! hide a built-in step.
 
 use crate::{
     base::root::Root,
@@ -17,21 +20,19 @@ use crate::{
 };
 use cucumber::gherkin::{Step, StepType};
 
-/// The function of each step, or an outcome that names every step that cannot run.
+/// Returns the function of each step, or else an outcome that names every step that cannot run.
 pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {
     let scenario = &case.scenario;
-    let bound: Vec<_> = scenario
-        .steps
-        .iter()
-        .map_while(|step| BoundStep::of(step).ok().flatten().filter(|_| inspect(step).is_ok()))
-        .collect();
-    let first_unbound = bound.len();
-    if first_unbound == scenario.steps.len() {
+    let bound: Vec<BoundStep> = scenario.steps.iter().map_while(bind_step).collect();
+    if bound.len() == scenario.steps.len() {
         return Ok(bound);
     }
+
+    let first_unbound = bound.len();
     let message = match definitions::of(&case.subject.system.documents, Root::CURRENT) {
-        Ok(own) => {
-            format!("{}\n`redis-conformance steps` lists the steps", faults(case, &own).join("\n"))
+        Ok(definitions) => {
+            let problems = step_problems(case, &definitions).join("\n");
+            format!("{problems}\n`redis-conformance steps` lists the steps")
         }
         Err(error) => format!(
             "{}: this step cannot run, and the features have changed: {error}",
@@ -41,87 +42,121 @@ pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {
     Err(Outcome::Broken { step: scenario.written(first_unbound), message })
 }
 
-/// A message for each step that cannot run.
-fn faults(case: &Case, own: &[Definition]) -> Vec<String> {
-    let mut faults = Vec::new();
-    for (index, step) in case.scenario.steps.iter().enumerate() {
-        if let Err(problem) = needed_objects(step, case.subject.config.built_ins, own) {
-            faults.push(described(&case.scenario.lines(index), &problem));
-        }
+/// Returns `None` if the step is undefined, ambiguous or invalid.
+fn bind_step(step: &Step) -> Option<BoundStep> {
+    match BoundStep::of(step) {
+        Ok(Some(bound)) if inspect(step).is_ok() => Some(bound),
+        _ => None,
     }
-    faults
 }
 
-/// The kind and name of each object that a step needs, or why it cannot run.
+/// Returns a message for each step that cannot run.
+fn step_problems(case: &Case, definitions: &[Definition]) -> Vec<String> {
+    let mut messages = Vec::new();
+    for (index, step) in case.scenario.steps.iter().enumerate() {
+        if let Err(problem) = needed_objects(step, case.subject.config.built_ins, definitions) {
+            messages.push(described(&case.scenario.lines(index), &problem));
+        }
+    }
+    messages
+}
+
+/// The kind and name of each object that a step needs, or the reason why the step cannot run.
 pub(super) type Needs = Result<Vec<(&'static str, String)>, String>;
 
-/// The hint for an undefined step may be one of the team's `own`.
-pub(super) fn needed_objects(step: &Step, built_ins: BuiltIns, own: &[Definition]) -> Needs {
+/// Returns the objects that a step needs. For an undefined step, the error suggests the most
+/// similar built-in step or one of the team's `definitions`.
+pub(super) fn needed_objects(
+    step: &Step,
+    built_ins: BuiltIns,
+    definitions: &[Definition],
+) -> Needs {
     match BoundStep::of(step) {
         Ok(Some(_)) => inspect(step),
         Ok(None) => Err(format!(
             "this step is undefined; did you mean `{}`?",
-            nearest(step, built_ins, own)
+            nearest(step, built_ins, definitions)
         )),
         Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
     }
 }
 
-/// The problem of the innermost line, and below it the lines that lead there.
+/// Formats a problem like a backtrace: the innermost line with the problem, then the lines that use
+/// it. `lines` starts with the outermost line.
 pub(super) fn described(lines: &[Line], problem: &str) -> String {
-    let mut lines = lines.iter().rev();
-    let first = lines.next().map(|line| format!("{line}: {problem}"));
-    first
-        .into_iter()
-        .chain(lines.map(|line| format!("  used at {line}")))
-        .collect::<Vec<_>>()
-        .join("\n")
+    let Some((innermost, outer_lines)) = lines.split_last() else { return String::new() };
+
+    let mut message = vec![format!("{innermost}: {problem}")];
+    for line in outer_lines.iter().rev() {
+        message.push(format!("  used at {line}"));
+    }
+    message.join("\n")
 }
 
-/// An error for each definition of a system whose name, or one of whose uses, is also a built-in
-/// step of any keyword, and for each step in Rust that cannot run.
+/// Returns an error for each step definition of the system that hides a built-in step, and for each
+/// step written in Rust that cannot run.
+///
+/// A definition hides a built-in step if its name, or one of its uses, also matches a built-in step
+/// with any keyword.
 ///
 /// # Errors
-/// The features cannot be read again.
+/// Fails if the features cannot be read again.
 pub(crate) fn hiding_definitions(
     system: &System,
     root: &Root,
 ) -> Result<Vec<SpecError>, SpecError> {
-    let own = definitions::of(&system.documents, root)?;
-    if own.is_empty() {
+    let definitions = definitions::of(&system.documents, root)?;
+    if definitions.is_empty() {
         return Ok(mistakes(system));
     }
-    let mut uses: Vec<Line> = own
-        .iter()
-        .map(|definition| Line::of(&definition.sample(), &definition.place.file))
-        .collect();
-    for scenario in system
-        .documents
-        .iter()
-        .flat_map(|document| &document.guarantees)
-        .flat_map(|guarantee| &guarantee.scenarios)
-    {
-        uses.extend(
-            (0..scenario.steps.len())
-                .flat_map(|index| scenario.lines(index).into_iter().rev().skip(1)),
-        );
+
+    let uses = uses_of_definitions(system, &definitions);
+    let mut errors: Vec<SpecError> =
+        definitions.iter().filter_map(|definition| hiding_error(definition, &uses)).collect();
+    errors.extend(mistakes(system));
+    Ok(errors)
+}
+
+/// Returns a sample use of each definition, followed by every line of a scenario that uses one.
+fn uses_of_definitions(system: &System, definitions: &[Definition]) -> Vec<Line> {
+    let mut uses = Vec::new();
+    for definition in definitions {
+        uses.push(Line::of(&definition.sample(), &definition.place.file));
     }
-    let is_built_in = |line: &&Line| {
+
+    let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
+    for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
+        for index in 0..scenario.steps.len() {
+            // The innermost line is the step itself. Each line around it uses a definition.
+            uses.extend(scenario.lines(index).into_iter().rev().skip(1));
+        }
+    }
+    uses
+}
+
+/// Returns an error if one of the `uses` matches both this definition and a built-in step.
+fn hiding_error(definition: &Definition, uses: &[Line]) -> Option<SpecError> {
+    let Line { text, place, .. } = uses
+        .iter()
+        .find(|line| definition.pattern.is_match(&line.text) && is_built_in(&line.text))?;
+
+    let location = if *place == definition.place { String::new() } else { format!(" at {place}") };
+    let problem = format!(
+        "the step `{}` hides the built-in step `{text}`{location}; rename it",
+        definition.name
+    );
+    Some(SpecError::Form { place: definition.place.clone(), problem })
+}
+
+/// Whether the text matches at least one built-in step, with any keyword.
+fn is_built_in(text: &str) -> bool {
+    for step_type in [StepType::Given, StepType::When, StepType::Then] {
         let step =
-            |ty| Step::builder().keyword(String::new()).ty(ty).value(line.text.clone()).build();
-        [StepType::Given, StepType::When, StepType::Then]
-            .into_iter()
-            .any(|ty| !matches!(BoundStep::of(&step(ty)), Ok(None)))
-    };
-    let error = |definition: &Definition| {
-        let Line { text, place, .. } =
-            uses.iter().filter(|line| definition.pattern.is_match(&line.text)).find(is_built_in)?;
-        let at = if *place == definition.place { String::new() } else { format!(" at {place}") };
-        let problem = format!(
-            "the step `{}` hides the built-in step `{text}`{at}; rename it",
-            definition.name
-        );
-        Some(SpecError::Form { place: definition.place.clone(), problem })
-    };
-    Ok(own.iter().filter_map(error).chain(mistakes(system)).collect())
+            Step::builder().keyword(String::new()).ty(step_type).value(text.to_owned()).build();
+        let is_undefined = matches!(BoundStep::of(&step), Ok(None));
+        if !is_undefined {
+            return true;
+        }
+    }
+    false
 }

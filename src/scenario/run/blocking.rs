@@ -1,5 +1,7 @@
-//! Decides which failed scenarios never got to their own guarantee, because another fault was in
-//! the way.
+//! Decides which failed scenarios are blocked.
+//!
+//! A scenario is blocked if another fault stopped it before it could test its own guarantee. For
+//! example, manifests that do not deploy block every scenario that needs a running Redis.
 
 use super::side_checks::Depth;
 use crate::{
@@ -9,123 +11,153 @@ use crate::{
 };
 use cucumber::gherkin::{Step, StepType};
 
-/// Whether the step only reads or deploys the manifests as they are.
-pub(super) fn is_base(step: &Step) -> bool {
-    Property::TakesManifestsAsWritten.is_of(step)
-}
-
-fn starts_a_variant(step: &Step) -> bool {
-    Property::StartsRedis.is_of(step) && !is_base(step)
+/// A case that has failed, with its result.
+struct FailedCase<'a> {
+    /// The index of the case and of its result.
+    index: usize,
+    case: &'a Case,
+    result: &'a ScenarioResult,
 }
 
 /// Marks the results that are blocked. Each result belongs to the case with the same index.
 pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
     spread_failed_deployments(cases, results);
-    let failed = || {
-        cases
-            .iter()
-            .zip(results.iter())
-            .enumerate()
-            .filter(|(_, (_, result))| matches!(result.outcome, Outcome::Failed { .. }))
-    };
-    let is_blocked =
-        |case: &Case, result: &ScenarioResult| {
-            if case.tests_one_redis() || case.mutant.is_some() || case.is_tagged(DEPLOYS) {
-                return false;
-            }
-            if case.subject.crashes().iter().any(|crash| {
-                result.cause.as_ref().is_some_and(|cause| cause.text == crash.cause.text)
-            }) {
-                return !case.is_tagged(METRICS);
-            }
-            // A runbook applies the user's own files, and a variant may fail before the repair is
-            // known.
-            if case
-                .subject
-                .starts
-                .repaired_faults()
-                .iter()
-                .any(|fault| result.causes().any(|cause| cause.has_cause_of(fault)))
-            {
-                return true;
-            }
-            let precondition =
-                last_step(case, result).filter(|_| ended_in_precondition(case, result));
-            // A variant that fails for one guarantee alone is what that guarantee is about.
-            precondition.is_some_and(|step| !starts_a_variant(step))
-                || failed().filter(|(_, (_, other))| other.ends_like(result)).any(
-                    |(_, (other, its))| {
-                        last_step(other, its).is_some_and(is_base)
-                            || precondition.is_some() && other.guarantee != case.guarantee
-                    },
-                )
-        };
-    let blocked: Vec<usize> = failed()
-        .filter(|(_, (case, result))| is_blocked(case, result))
-        .map(|(index, _)| index)
+
+    let mut failures = Vec::new();
+    for (index, (case, result)) in cases.iter().zip(results.iter()).enumerate() {
+        if has_failed(result) {
+            failures.push(FailedCase { index, case, result });
+        }
+    }
+
+    let blocked: Vec<usize> = failures
+        .iter()
+        .filter(|failed| is_blocked(failed.case, failed.result, &failures))
+        .map(|failed| failed.index)
         .collect();
     for index in blocked {
         results[index].block();
     }
 }
 
-/// If the unchanged manifests do not deploy, the scenarios that only met the consequences get that
-/// failure.
+/// Whether a failed case is blocked. `failures` holds all failed cases, including this one.
+fn is_blocked(case: &Case, result: &ScenarioResult, failures: &[FailedCase<'_>]) -> bool {
+    if case.tests_one_redis() || case.mutant.is_some() || case.is_tagged(DEPLOYS) {
+        return false;
+    }
+    if is_caused_by_known_crash(case, result) {
+        return !case.is_tagged(METRICS);
+    }
+    // A repaired fault can still be the cause: a runbook applies the user's own files, and a
+    // variant may fail before the repair is known.
+    if is_caused_by_repaired_fault(case, result) {
+        return true;
+    }
+
+    // A failed precondition blocks the scenario, unless it starts a variant. A variant that fails
+    // for only one guarantee is what that guarantee tests.
+    let step = last_step(case, result);
+    let is_precondition = step.is_some() && ended_in_precondition(case, result);
+    if is_precondition && !step.is_some_and(starts_a_variant) {
+        return true;
+    }
+
+    for other in failures.iter().filter(|other| other.result.ends_like(result)) {
+        let fails_other_guarantee = is_precondition && other.case.guarantee != case.guarantee;
+        if ended_on_unchanged_manifests(other.case, other.result) || fails_other_guarantee {
+            return true;
+        }
+    }
+    false
+}
+
+fn is_caused_by_known_crash(case: &Case, result: &ScenarioResult) -> bool {
+    let Some(cause) = &result.cause else { return false };
+    case.subject.crashes().iter().any(|crash| crash.cause.text == cause.text)
+}
+
+fn is_caused_by_repaired_fault(case: &Case, result: &ScenarioResult) -> bool {
+    let faults = case.subject.starts.repaired_faults();
+    faults.iter().any(|fault| result.causes().any(|cause| cause.has_cause_of(fault)))
+}
+
+/// If the unchanged manifests do not deploy, copies that failure to the scenarios that only ran
+/// into its consequences.
 fn spread_failed_deployments(cases: &[Case], results: &mut [ScenarioResult]) {
-    for (index, case) in cases
-        .iter()
-        .enumerate()
-        .filter(|(_, case)| !case.tests_one_redis() && case.mutant.is_none())
-    {
-        let base = &results[index];
-        if !matches!(base.outcome, Outcome::Failed { .. })
-            || !last_step(case, base).is_some_and(is_base)
-        {
+    for (index, case) in cases.iter().enumerate() {
+        if case.tests_one_redis() || case.mutant.is_some() {
             continue;
         }
-        let base = base.clone();
-        for (case, result) in
-            cases.iter().zip(results.iter_mut()).filter(|(_, result)| result.system == base.system)
-        {
-            if let Some(step) = result.steps.last().filter(|_| follows_from(&base, case, result)) {
-                result.outcome = Outcome::Failed {
-                    step: step.text.clone(),
-                    message: step_and_message(&base.outcome).1.to_owned(),
-                };
-                (result.cause, result.manifests, result.gap) =
-                    (base.cause.clone(), base.manifests.clone(), None);
-                result.stated_title.clone_from(&base.stated_title);
-                result.findings = base.causes().cloned().collect();
+        let result = &results[index];
+        if !has_failed(result) || !ended_on_unchanged_manifests(case, result) {
+            continue;
+        }
+
+        let deployment = result.clone();
+        for (other_case, other) in cases.iter().zip(results.iter_mut()) {
+            if other.system == deployment.system && follows_from(&deployment, other_case, other) {
+                copy_failure(&deployment, other);
             }
         }
     }
 }
 
-fn follows_from(base: &ScenarioResult, case: &Case, result: &ScenarioResult) -> bool {
-    let fault = base.cause.as_ref().map_or(step_and_message(&base.outcome).1, |cause| &cause.text);
+/// Makes the result fail at its last step, as the deployment did. Does nothing if no step has run.
+fn copy_failure(deployment: &ScenarioResult, result: &mut ScenarioResult) {
+    let Some(step) = result.steps.last() else { return };
+    let (_, message) = step_and_message(&deployment.outcome);
+
+    result.outcome = Outcome::Failed { step: step.text.clone(), message: message.to_owned() };
+    result.cause.clone_from(&deployment.cause);
+    result.manifests.clone_from(&deployment.manifests);
+    result.gap = None;
+    result.stated_title.clone_from(&deployment.stated_title);
+    result.findings = deployment.causes().cloned().collect();
+}
+
+/// Whether the result of the case is only a consequence of the failed `deployment`.
+fn follows_from(deployment: &ScenarioResult, case: &Case, result: &ScenarioResult) -> bool {
+    let (_, message) = step_and_message(&deployment.outcome);
+    let fault = deployment.cause.as_ref().map_or(message, |cause| &cause.text);
+
     match &result.outcome {
         // A derived variant that does not start is skipped, because our change may be the cause.
         Outcome::Skipped { reason } => without_names(reason).contains(&without_names(fault)),
-        // A deployment that does not start ignores no recommendation.
+        // If the deployment does not start, a warning does not show an ignored recommendation.
         Outcome::Passed => {
-            result.findings.iter().any(|finding| !finding.repaired_in_copy)
-                && result.guarantee == base.guarantee
+            let has_own_finding = result.findings.iter().any(|finding| !finding.repaired_in_copy);
+            has_own_finding
+                && result.guarantee == deployment.guarantee
                 && Depth::of(case) > Depth::Reads
         }
-        // Only a wait for Redis itself asks the rules for the line.
+        // Only a step that waits for Redis itself asks the rules for the line at fault.
         Outcome::Failed { .. } => {
             let is_same_crash = result.cause.as_ref().is_some_and(|cause| cause.text == fault);
-            result.is_blocked() && is_same_crash && !last_step(case, result).is_some_and(is_base)
+            result.is_blocked() && is_same_crash && !ended_on_unchanged_manifests(case, result)
         }
         Outcome::Unsupported { .. } | Outcome::Broken { .. } => false,
     }
 }
 
-/// The step at which the scenario ended.
-pub(super) fn last_step<'c>(case: &'c Case, result: &ScenarioResult) -> Option<&'c Step> {
+fn has_failed(result: &ScenarioResult) -> bool {
+    matches!(result.outcome, Outcome::Failed { .. })
+}
+
+fn starts_a_variant(step: &Step) -> bool {
+    Property::StartsRedis.is_of(step) && !Property::TakesManifestsAsWritten.is_of(step)
+}
+
+/// Returns the step at which the scenario ended, or `None` if no step has run.
+fn last_step<'c>(case: &'c Case, result: &ScenarioResult) -> Option<&'c Step> {
     case.scenario.steps.get(result.last_step?)
 }
 
+/// Whether the scenario ended in a step that only reads or deploys the manifests as they are.
+pub(super) fn ended_on_unchanged_manifests(case: &Case, result: &ScenarioResult) -> bool {
+    last_step(case, result).is_some_and(|step| Property::TakesManifestsAsWritten.is_of(step))
+}
+
+/// Whether the scenario ended in a `Given` step.
 pub(super) fn ended_in_precondition(case: &Case, result: &ScenarioResult) -> bool {
     result.last_step.is_some_and(|index| case.scenario.steps.role(index) == StepType::Given)
 }

@@ -1,11 +1,14 @@
-//! Takes one case from an empty world to its result.
+//! Runs one attempt of one case, from an empty world to its result.
+//!
+//! The stages are: run the steps, decide whether to retry, collect the evidence, tear down the
+//! deployment and write the result.
 
 use super::{
     NOTHING_TO_CHANGE, Round, Runner, answer,
     attempt::{Attempt, Retry},
     blocking,
     end::End,
-    files, give_back_unused, left_alone,
+    files, give_back_unused,
     load::Meter,
     tick,
 };
@@ -34,19 +37,19 @@ use std::{
 };
 
 /// How long an interrupted scenario may collect its evidence.
-const LAST_EVIDENCE: Duration = Duration::from_millis(500);
+const EVIDENCE_GRACE_PERIOD: Duration = Duration::from_millis(500);
 
-/// What has become of the deployment after its scenario.
+/// The state of the deployment after its scenario.
 enum Teardown<'r> {
     Done,
-    /// It stays up for the user.
+    /// The deployment stays up for the user.
     Kept,
-    /// The run was interrupted. It joins these worlds, which go down after the report.
+    /// The run was interrupted. The world joins this list, which is torn down after the report.
     Postponed(&'r RefCell<Vec<World>>),
 }
 
 impl Runner {
-    /// Gives the result of the case, or the attempt for the next round.
+    /// Runs one attempt. Returns its result, or `Err` with the attempt to make in a later round.
     pub(super) async fn case(
         &self,
         attempt: &Attempt,
@@ -72,18 +75,19 @@ impl Runner {
         // Find the outcome.
         let mut end = self.steps(index, case, &mut world).await;
         files::judge(case, &mut world, &mut end).await;
-        self.earn_tick(index, case, &mut world, &mut end).await;
+        self.confirm_pass(index, case, &mut world, &mut end).await;
         if let Some(limit) = judge::discard_if_limited(&mut world, &end.outcome).await {
             end.discard(limit);
         }
 
-        // Take what only the running deployment can tell, and take it down.
+        // Do everything that needs the running deployment, then tear it down.
         let mut retry = self.find_retry(attempt, case, round, &load, &mut world, &mut end).await;
         self.gather_evidence(&mut world).await;
         if self.cancel.is_cancelled() {
             retry = None;
         }
-        let teardown = self.tear_down(case, places, &mut world, &mut end, retry.is_none()).await;
+        let is_last_attempt = retry.is_none();
+        let teardown = self.tear_down(case, places, &mut world, &mut end, is_last_attempt).await;
 
         // Write the result.
         require_mutation(case, &world, &mut end);
@@ -94,6 +98,7 @@ impl Runner {
         complete_result(case, &mut world, end, &mut result);
         self.close_evidence(world.evidence(), &mut result).await;
         attempt.keep_what_was_seen_earlier(&mut result);
+
         if retry.is_none() && !self.cancel.is_cancelled() {
             retry = Retry::after_long_outage(round, &result);
         }
@@ -103,22 +108,28 @@ impl Runner {
         }
     }
 
-    /// If all steps have passed, asks the questions about the whole run.
-    async fn earn_tick(&self, index: usize, case: &Case, world: &mut World, end: &mut End) {
+    /// If all steps have passed, runs the checks on the whole run. They may still fail the
+    /// scenario.
+    async fn confirm_pass(&self, index: usize, case: &Case, world: &mut World, end: &mut End) {
         if end.outcome != Outcome::Passed {
             return;
         }
+
         let earned = tokio::select! {
             biased;
             earned = watched(self.waits_of(index), tick::earn(case, world)) => earned,
-            () = self.cancel.cancelled() => Err(Failure::skipped("interrupted after the last step")),
+            () = self.cancel.cancelled() => {
+                Err(Failure::skipped("interrupted after the last step"))
+            }
         };
         match earned {
-            Ok(tick) => end.tick = tick,
+            Ok(pass) => end.tick = pass,
             Err(failure) => end.fail(failure),
         }
     }
 
+    /// Returns the reason to run the case again, or `None` if this attempt counts. The deployment
+    /// must still be up.
     async fn find_retry(
         &self,
         attempt: &Attempt,
@@ -130,27 +141,32 @@ impl Runner {
     ) -> Option<Retry> {
         // A mutant is meant to fail, and its baseline has passed under the same load.
         let may_be_our_load = round.is_crowded && case.mutant.is_none();
-        let overload = load.overload().filter(|_| may_be_our_load);
+        let overload = if may_be_our_load { load.overload() } else { None };
         if let Some(retry) = attempt.retry(case, world, end, overload.as_deref()).await {
             return tokio::select! {
                 retry = retry.with_lost_writes(round, case, world, end) => Some(retry),
                 () = self.cancel.cancelled() => None,
             };
         }
+
         if !may_be_our_load || !self.is_only_late(attempt.index, case, world, end).await {
             return None;
         }
-        // This leaves the warnings about the whole run in the world, and the next attempt keeps
-        // them.
-        let mut if_in_time = End::new(Outcome::Passed);
-        self.earn_tick(attempt.index, case, world, &mut if_in_time).await;
-        Retry::after_late_step(end).filter(|_| if_in_time.outcome == Outcome::Passed)
+
+        // Check whether the scenario would have passed had it been in time. This leaves the
+        // warnings about the whole run in the world, and the next attempt keeps them.
+        let mut end_if_in_time = End::new(Outcome::Passed);
+        self.confirm_pass(attempt.index, case, world, &mut end_if_in_time).await;
+        if end_if_in_time.outcome != Outcome::Passed {
+            return None;
+        }
+        Retry::after_late_step(end)
     }
 
     async fn gather_evidence(&self, world: &mut World) {
         tokio::select! {
             () = world.gather() => {}
-            () = self.cancel.cancelled().then(|()| pause(LAST_EVIDENCE)) => {}
+            () = self.cancel.cancelled().then(|()| pause(EVIDENCE_GRACE_PERIOD)) => {}
         }
     }
 
@@ -167,25 +183,29 @@ impl Runner {
         {
             return Teardown::Kept;
         }
-        if let Some(worlds) = self.keeping.interrupted().filter(|_| self.cancel.is_cancelled()) {
+
+        if self.cancel.is_cancelled()
+            && let Some(worlds) = self.keeping.interrupted()
+        {
             return Teardown::Postponed(worlds);
         }
+
         end.outcome = world.leave(end.outcome.clone()).await;
         Teardown::Done
     }
 
-    /// Takes the secrets out of the result, and writes it.
+    /// Redacts the secrets in the result, and writes it to the evidence.
     async fn close_evidence(&self, evidence: &Evidence, result: &mut ScenarioResult) {
         evidence::redact(self.store.redactor(), result);
         if let Err(error) = evidence.close(result).await
-            // A proof that cannot be shown is none, but a violation stays one.
+            // A pass without evidence does not count, but a violation does.
             && !matches!(result.outcome, Outcome::Failed { .. })
         {
             result.outcome = without_evidence("writing the evidence", error);
         }
     }
 
-    /// Leaves an attempt that has not begun to the next round.
+    /// Moves an attempt that has not started to the next round.
     async fn postpone(&self, attempt: &Attempt, case: &Case, places: &Places) -> Attempt {
         give_back_unused(places, case).await;
         self.emit(Event::StepStarted {
@@ -195,11 +215,13 @@ impl Runner {
         attempt.clone()
     }
 
+    /// Reports that the case will be retried, and returns its next attempt.
     fn run_again(&self, attempt: &Attempt, retry: Retry, result: &ScenarioResult) -> Attempt {
         self.emit(Event::StepStarted { index: attempt.index, text: retry.status().to_owned() });
         attempt.next(retry, result)
     }
 
+    /// Reports the final result, and stores the world if its deployment is still up.
     fn finish(
         &self,
         index: usize,
@@ -216,6 +238,7 @@ impl Runner {
         result
     }
 
+    /// Ends a case that cannot start because its evidence cannot be stored.
     async fn finish_without_evidence(
         &self,
         index: usize,
@@ -223,18 +246,17 @@ impl Runner {
         places: &Places,
         error: EvidenceError,
     ) -> ScenarioResult {
-        let result = self.result(
-            case,
-            left_alone(places, case, without_evidence("", error)).await,
-            Instant::now(),
-        );
+        let outcome = without_evidence("", error);
+        give_back_unused(places, case).await;
+
+        let result = self.result(case, outcome, Instant::now());
         self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         result
     }
 }
 
-/// Whether the case would deploy a fault that another start has confirmed, and that the copy of the
-/// next round does not have.
+/// Whether the case should wait for the next round. Another case has confirmed a fault in the
+/// manifests that this one would deploy, and the next round runs on a repaired copy.
 fn awaits_repair(case: &Case) -> bool {
     case.subject.starts.has_new_repairs() && case.mutant.is_none() && !case.reads_only_files()
 }
@@ -243,7 +265,8 @@ fn without_evidence(step: &str, error: EvidenceError) -> Outcome {
     Outcome::Broken { step: step.to_owned(), message: format!("{:#}", anyhow::Error::from(error)) }
 }
 
-/// A verdict says nothing about a mutant that has changed nothing.
+/// Discards the verdict if the case has a mutant that changed nothing, because it then says nothing
+/// about that mutant.
 fn require_mutation(case: &Case, world: &World, end: &mut End) {
     let has_verdict = matches!(end.outcome, Outcome::Passed | Outcome::Failed { .. });
     if has_verdict && case.mutant.is_some() && !world.mutated() {
@@ -251,12 +274,13 @@ fn require_mutation(case: &Case, world: &World, end: &mut End) {
     }
 }
 
-/// The records of the steps, of the findings, and of a repetition.
-fn all_records(world: &mut World, result: &ScenarioResult) -> Vec<Assumption> {
-    let of_event = result.survival.iter().flat_map(|survival| &survival.details.findings);
-    for finding in result.findings.iter().chain(of_event) {
+/// Returns all assumptions of the scenario: those of its steps, of its findings and of a retry.
+fn collect_assumptions(world: &mut World, result: &ScenarioResult) -> Vec<Assumption> {
+    let event_findings = result.survival.iter().flat_map(|survival| &survival.details.findings);
+    for finding in result.findings.iter().chain(event_findings) {
         world.stage.assumed.extend(finding.assumed.iter().cloned());
     }
+
     if let Some(why) = &result.retried {
         world.stage.assumed.add(Assumption::harmless(
             Kind::Repeated,
@@ -267,7 +291,8 @@ fn all_records(world: &mut World, result: &ScenarioResult) -> Vec<Assumption> {
     assumed::records(&world.stage)
 }
 
-/// Adds how the scenario ended, what its steps have left in the world, and the advice.
+/// Fills in the result: how the scenario ended, the data that its steps left in the world, and the
+/// advice for its failure.
 fn complete_result(case: &Case, world: &mut World, end: End, result: &mut ScenarioResult) {
     let advice = end.failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
     let old_do_not_run = end.is_due_to(Circumstance::OldManifestsDoNotRun);
@@ -275,8 +300,10 @@ fn complete_result(case: &Case, world: &mut World, end: End, result: &mut Scenar
         judge::discard_event(world);
     }
     world.stage.assumed.extend(end.failure.as_ref().and_then(Failure::record).cloned());
+
     end.add_to(result);
     blocking::mark(slice::from_ref(case), slice::from_mut(result));
+
     result.evidence = Some(world.evidence().folder().to_path_buf());
     result.notes = world.notes();
     result.notes.extend(departures(case));
@@ -287,12 +314,17 @@ fn complete_result(case: &Case, world: &mut World, end: End, result: &mut Scenar
     if let Some(survival) = &mut result.survival {
         survival.details.old_do_not_run = old_do_not_run;
     }
-    result.assumed = all_records(world, result);
+
+    result.assumed = collect_assumptions(world, result);
     answer::complete(case, result, advice);
 }
 
+/// Returns a note for each point in which the case's guarantee departs from its document.
 fn departures(case: &Case) -> Vec<String> {
     let guarantees = case.subject.system.documents.iter().flat_map(|document| &document.guarantees);
-    let own = guarantees.filter(|guarantee| guarantee.id == case.guarantee);
-    own.flat_map(Guarantee::departures).map(|text| format!("{DEPARTS}{text}")).collect()
+    guarantees
+        .filter(|guarantee| guarantee.id == case.guarantee)
+        .flat_map(Guarantee::departures)
+        .map(|text| format!("{DEPARTS}{text}"))
+        .collect()
 }

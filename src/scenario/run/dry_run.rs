@@ -1,4 +1,7 @@
-//! Finds the mistakes in features that show without running anything.
+//! Finds the mistakes in feature files that can be seen without running anything.
+//!
+//! Examples are an undefined step, and a step that names an object, a file or a variant that does
+//! not exist.
 
 use super::{
     binding::{Needs, described, hiding_definitions, needed_objects},
@@ -26,244 +29,264 @@ use std::{
     sync::Arc,
 };
 
-/// The mistakes in these cases of one subject, in the order of their lines. Each message begins
-/// with its file and line. The subject gets a remark with the workloads that a run would start.
+/// Returns the mistakes in these cases of one subject, in the order of their lines. Each message
+/// begins with its file and line.
+///
+/// Also adds a remark to the subject that lists the workloads which a run would start.
 ///
 /// # Errors
-/// The features cannot be read again.
+/// Fails if the features cannot be read again.
 pub(crate) async fn dry_run(
     subject: &Subject,
     cases: &[Case],
     coverage: &Coverage,
 ) -> Result<Vec<String>, SpecError> {
-    let own = definitions::of(&subject.system.documents, Root::CURRENT)?;
+    let definitions = definitions::of(&subject.system.documents, Root::CURRENT)?;
     let mut run = DryRun {
         subject,
-        own: &own,
-        known: HashMap::new(),
+        definitions: &definitions,
+        needs_by_step: HashMap::new(),
         redactor: Redactor::default(),
-        found: BTreeMap::new(),
-        started: BTreeMap::new(),
+        mistakes: BTreeMap::new(),
+        started_workloads: BTreeMap::new(),
     };
-    let set = match subject.manifests().await {
-        Ok(set) => Some(set),
-        Err(error) => {
-            run.add(error.place(), format!("{:#}", anyhow::Error::new(error)));
-            None
-        }
-    };
-    subject.teach_secrets(&run.redactor);
-    set.iter().for_each(|set| set.teach_secrets(&run.redactor));
-    if let Some(set) = &set {
+
+    let manifests = run.load_manifests().await;
+    if let Some(set) = &manifests {
         for case in cases {
-            run.record_start(case, ".", set).await;
+            run.record_started_workloads(case, UNCHANGED_MANIFESTS, set).await;
         }
-        run.check_start(set).await;
+        run.check_start_key(set).await;
     }
-    // An operator makes the objects of its Redis only when it runs.
-    let set = set.filter(|_| subject.untested().is_empty());
+
+    // An operator creates the objects of its Redis only when it runs, so they are not known here.
+    let known_manifests = if subject.untested().is_empty() { manifests } else { None };
     for case in cases {
-        run.scenario(case, set.as_ref()).await;
+        run.check_scenario(case, known_manifests.as_ref()).await;
     }
-    run.remark_on_start();
-    for definition in &own {
-        let steps = as_meant(definition.steps.clone(), &own);
-        for step in steps.iter().filter(|step| {
-            Definition::is_constant(step) && !own.iter().any(|other| other.matches(step))
-        }) {
-            run.objects_of(step, &[Line::of(step, &definition.place.file)]);
-        }
-    }
-    for error in hiding_definitions(&subject.system, subject.options.root())? {
-        let place = if let SpecError::Form { place, .. } = &error {
-            place.clone()
-        } else {
-            Place::default()
-        };
-        run.add(place, error.to_string());
-    }
-    for (id, mismatches) in &coverage.mismatches {
-        let Some(case) = cases.iter().find(|case| case.guarantee == *id) else { continue };
-        for document in subject
-            .system
-            .documents
-            .iter()
-            .filter(|document| document.path == case.scenario.place.file)
-        {
-            let place = Place { column: 0, ..document.place_of(id, Root::CURRENT)? };
-            mismatches.iter().for_each(|mismatch| {
-                run.add(place.clone(), format!("{place}: {} {}", mismatch.text, mismatch.fix));
-            });
-        }
-    }
-    Ok(run.found.values().map(|message| run.redactor.text(message)).collect())
+    run.remark_on_started_workloads();
+
+    run.check_steps_of_definitions();
+    run.check_hidden_steps()?;
+    run.check_citations(cases, coverage)?;
+
+    Ok(run.mistakes.values().map(|message| run.redactor.text(message)).collect())
 }
 
-/// The workload that a step needs for this name and that the key `start` leaves out.
-fn not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) -> Option<String> {
-    let name = name.split(':').next()?;
-    let is_needed = |workload: &Workload<'_>| match kind {
-        "Service" => {
-            workload.lasts() && services(set, workload).any(|service| service.is_called(name))
-        }
-        _ => matches!(kind, "workload" | "Job") && workload.object.is_called(name),
-    };
-    let left_out = case.not_started(set);
-    set.workloads()
-        .filter(|workload| left_out.contains(&workload.object.key()))
-        .find(is_needed)
-        .map(|workload| workload.object.subject())
-}
+/// The name by which a step refers to the manifests themselves instead of a variant.
+const UNCHANGED_MANIFESTS: &str = ".";
 
+/// The state of the dry run of one subject.
 struct DryRun<'a> {
     subject: &'a Subject,
-    own: &'a [Definition],
-    /// The search for the nearest step is slow, and a mistake is often copied.
-    known: HashMap<(StepType, String), Needs>,
+    /// The team's own step definitions.
+    definitions: &'a [Definition],
+    /// A cache, by the type and text of the step. The search for the most similar step is slow, and
+    /// a mistake is often copied.
+    needs_by_step: HashMap<(StepType, String), Needs>,
     redactor: Redactor,
-    /// By its place and its first line: a wrong step of a definition is one mistake, however often
-    /// it is used.
-    found: BTreeMap<(Place, String), String>,
-    /// The workloads that start: by the variant, and by the properties of a case that decide them.
-    started: BTreeMap<(String, [bool; 3]), Vec<String>>,
+    /// The message of each mistake.
+    mistakes: BTreeMap<MistakeKey, String>,
+    /// The names of the workloads that a run would start.
+    started_workloads: BTreeMap<WorkloadChoice, Vec<String>>,
+}
+
+/// Identifies a mistake. A wrong step in a definition is one mistake, however often it is used.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MistakeKey {
+    place: Place,
+    /// The first line of the message. The later lines say where the step is used.
+    first_line: String,
+}
+
+/// Everything that decides which workloads a case starts.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WorkloadChoice {
+    variant: String,
+    tests_one_redis: bool,
+    runs_applications: bool,
+    has_event: bool,
 }
 
 impl DryRun<'_> {
-    fn add(&mut self, place: Place, message: String) {
+    fn add_mistake(&mut self, place: Place, message: String) {
         self.redactor.learn_from_output(message.as_bytes());
-        self.found
-            .entry((place, message.lines().next().unwrap_or_default().to_owned()))
-            .or_insert(message);
+        let first_line = message.lines().next().unwrap_or_default().to_owned();
+        self.mistakes.entry(MistakeKey { place, first_line }).or_insert(message);
     }
 
-    fn add_step(&mut self, lines: &[Line], problem: &str) {
-        lines.iter().for_each(|line| self.redactor.learn_from_step(&line.text));
-        self.add(
-            lines.last().map(|line| line.place.clone()).unwrap_or_default(),
-            described(lines, problem),
-        );
+    /// Records a mistake in a step. `lines` lead to the step, starting with the outermost.
+    fn add_step_mistake(&mut self, lines: &[Line], problem: &str) {
+        for line in lines {
+            self.redactor.learn_from_step(&line.text);
+        }
+        let place = lines.last().map(|line| line.place.clone()).unwrap_or_default();
+        self.add_mistake(place, described(lines, problem));
     }
 
-    async fn record_start(&mut self, case: &Case, variant: &str, set: &ManifestSet) {
-        let properties =
-            [case.tests_one_redis(), case.runs_applications(), case.tagged_event().is_some()];
-        if let Entry::Vacant(entry) = self.started.entry((variant.to_owned(), properties)) {
+    /// Loads the manifests and registers the subject's secrets with the redactor. If loading fails,
+    /// records the error and returns `None`.
+    async fn load_manifests(&mut self) -> Option<Arc<ManifestSet>> {
+        let manifests = match self.subject.manifests().await {
+            Ok(set) => Some(set),
+            Err(error) => {
+                self.add_mistake(error.place(), format!("{:#}", anyhow::Error::new(error)));
+                None
+            }
+        };
+
+        self.subject.teach_secrets(&self.redactor);
+        if let Some(set) = &manifests {
+            set.teach_secrets(&self.redactor);
+        }
+        manifests
+    }
+
+    async fn record_started_workloads(&mut self, case: &Case, variant: &str, set: &ManifestSet) {
+        let choice = WorkloadChoice {
+            variant: variant.to_owned(),
+            tests_one_redis: case.tests_one_redis(),
+            runs_applications: case.runs_applications(),
+            has_event: case.tagged_event().is_some(),
+        };
+        if let Entry::Vacant(entry) = self.started_workloads.entry(choice) {
             entry.insert(case.started(set).await);
         }
     }
 
-    fn remark_on_start(&self) {
-        let names: BTreeSet<&str> = self.started.values().flatten().map(String::as_str).collect();
-        if !names.is_empty() {
-            self.subject.remark(format!(
-                "a run of {} starts: {}",
-                self.subject.system.name,
-                Vec::from_iter(names).join(", ")
-            ));
+    fn remark_on_started_workloads(&self) {
+        let names: BTreeSet<&str> =
+            self.started_workloads.values().flatten().map(String::as_str).collect();
+        if names.is_empty() {
+            return;
         }
+
+        let system = &self.subject.system.name;
+        let names = Vec::from_iter(names).join(", ");
+        self.subject.remark(format!("a run of {system} starts: {names}"));
     }
 
-    /// Records each name under `start` that is no workload of the manifests or of a variant.
-    async fn check_start(&mut self, own_set: &Arc<ManifestSet>) {
+    /// Checks that each name under `start` in the config file is a workload of the manifests or of
+    /// a variant.
+    async fn check_start_key(&mut self, manifests: &Arc<ManifestSet>) {
         let system = &self.subject.system.name;
         let Some(names) = self.subject.config.systems.start.get(system) else { return };
-        let mut sets = vec![Arc::clone(own_set)];
+
+        let mut sets = vec![Arc::clone(manifests)];
         for variant in self.subject.variant_names() {
             if let Variant::Overlay(_, Ok(set)) = self.subject.variant(&variant).await {
                 sets.push(set);
             }
         }
+
         for name in names {
-            if !sets
-                .iter()
-                .flat_map(|set| &set.objects)
-                .any(|object| object.is_called(name) && object.starts_pods())
-            {
+            let mut objects = sets.iter().flat_map(|set| &set.objects);
+            let is_workload = objects.any(|object| object.is_called(name) && object.starts_pods());
+            if !is_workload {
                 let problem = format!(
                     "systems.{system}.start in the config file: the manifests have no workload \
                      {name}; correct or remove it"
                 );
-                self.add(Place::default(), problem);
+                self.add_mistake(Place::default(), problem);
             }
         }
     }
 
-    /// Follows the manifests that the steps speak of. Where they are not known, no object counts as
-    /// missing.
-    async fn scenario(&mut self, case: &Case, own_set: Option<&Arc<ManifestSet>>) {
-        let (mut set, mut has_more) = (own_set.cloned(), false);
+    /// Checks the steps of a scenario in order, and tracks which manifests they refer to. While
+    /// those manifests are unknown, no object counts as missing.
+    async fn check_scenario(&mut self, case: &Case, manifests: Option<&Arc<ManifestSet>>) {
+        let mut current_set = manifests.cloned();
+        // Once a step may have added objects or files, none counts as missing.
+        let mut may_have_more = false;
+
         for (index, step) in case.scenario.steps.iter().enumerate() {
             let lines = case.scenario.lines(index);
             if Property::TakesManifestsAsWritten.is_of(step) {
-                set = own_set.cloned();
+                current_set = manifests.cloned();
             }
-            for (kind, name) in self.objects_of(step, &lines) {
+
+            for (kind, name) in self.check_step(step, &lines) {
                 if kind == "variant" {
-                    set = self
-                        .variant(&name, own_set)
-                        .await
-                        .inspect_err(|problem| self.add_step(&lines, problem))
-                        .unwrap_or_default();
-                    if let Some(set) = &set {
-                        self.record_start(case, &name, set).await;
-                    }
+                    current_set = self.check_variant(case, &name, manifests, &lines).await;
                 } else if kind == "file" {
-                    let root = self.subject.config.root();
-                    if !has_more && !root.join(&name).exists() {
-                        self.add_step(
-                            &lines,
-                            &format!(
-                                "there is no file {name}; write its path from {}",
-                                root.display()
-                            ),
-                        );
+                    if !may_have_more {
+                        self.check_file(&name, &lines);
                     }
-                } else if let Some(Err(missing)) =
-                    set.as_ref().filter(|_| !has_more).map(|set| resolve(set, kind, &name))
-                {
-                    self.add_step(&lines, &missing.to_string());
-                } else if let Some(workload) =
-                    set.as_ref().and_then(|set| not_started(case, set, kind, &name))
-                {
-                    self.add_step(&lines, &not_under_start(&workload));
+                } else if let Some(set) = &current_set {
+                    if !may_have_more && let Err(missing) = resolve(set, kind, &name) {
+                        self.add_step_mistake(&lines, &missing.to_string());
+                    } else if let Some(workload) = workload_not_started(case, set, kind, &name) {
+                        self.add_step_mistake(&lines, &not_under_start(&workload));
+                    }
                 }
             }
-            has_more |= Property::MayAddObjects.is_of(step);
+            may_have_more |= Property::MayAddObjects.is_of(step);
         }
-        self.add_refusals(case);
+
+        self.check_refusals(case);
     }
 
-    /// What follows an undefined step cannot be judged.
-    fn add_refusals(&mut self, case: &Case) {
-        let is_valid = |step: &&Step| {
-            self.known.get(&(step.ty, step.value.clone())).is_some_and(Result::is_ok)
-        };
-        let valid = case.scenario.steps.iter().take_while(is_valid).count();
-        for index in 0..valid {
-            for problem in refusals(case, index) {
-                self.add_step(&case.scenario.lines(index), &problem);
+    /// Checks that a step can run, and returns the kind and name of each object that it needs. A
+    /// step that cannot run needs none.
+    fn check_step(&mut self, step: &Step, lines: &[Line]) -> Vec<(&'static str, String)> {
+        let needs = self
+            .needs_by_step
+            .entry((step.ty, step.value.clone()))
+            .or_insert_with(|| {
+                needed_objects(step, self.subject.config.built_ins, self.definitions)
+            })
+            .clone();
+
+        match needs {
+            Ok(objects) => objects,
+            Err(problem) => {
+                self.add_step_mistake(lines, &problem);
+                Vec::new()
             }
         }
     }
 
-    /// The kind and name of each object that a step needs. A step that cannot run is recorded, and
-    /// needs none.
-    fn objects_of(&mut self, step: &Step, lines: &[Line]) -> Vec<(&'static str, String)> {
-        let find = || needed_objects(step, self.subject.config.built_ins, self.own);
-        let objects = self.known.entry((step.ty, step.value.clone())).or_insert_with(find).clone();
-        objects.inspect_err(|problem| self.add_step(lines, problem)).unwrap_or_default()
+    fn check_file(&mut self, name: &str, lines: &[Line]) {
+        let root = self.subject.config.root();
+        if !root.join(name).exists() {
+            let problem =
+                format!("there is no file {name}; write its path from {}", root.display());
+            self.add_step_mistake(lines, &problem);
+        }
     }
 
-    /// The objects of a variant. A derived one may have more than the manifests, so they are not
-    /// known.
-    async fn variant(
+    /// Checks that a variant exists and loads. Returns its manifests if they are known.
+    async fn check_variant(
+        &mut self,
+        case: &Case,
+        name: &str,
+        manifests: Option<&Arc<ManifestSet>>,
+        lines: &[Line],
+    ) -> Option<Arc<ManifestSet>> {
+        match self.load_variant(name, manifests).await {
+            Ok(Some(set)) => {
+                self.record_started_workloads(case, name, &set).await;
+                Some(set)
+            }
+            Ok(None) => None,
+            Err(problem) => {
+                self.add_step_mistake(lines, &problem);
+                None
+            }
+        }
+    }
+
+    /// Returns the manifests of a variant, or `None` if they are unknown. A derived variant may
+    /// have more objects than the manifests, so its own are unknown.
+    async fn load_variant(
         &self,
         name: &str,
-        own_set: Option<&Arc<ManifestSet>>,
+        manifests: Option<&Arc<ManifestSet>>,
     ) -> Result<Option<Arc<ManifestSet>>, String> {
-        if name == "." {
-            return Ok(own_set.cloned());
+        if name == UNCHANGED_MANIFESTS {
+            return Ok(manifests.cloned());
         }
+
         match self.subject.variant(name).await {
             Variant::Overlay(_, Ok(set)) => {
                 set.teach_secrets(&self.redactor);
@@ -281,5 +304,93 @@ impl DryRun<'_> {
                 Err(format!("there is no variant {name}; there are: {}", known.join(", ")))
             }
         }
+    }
+
+    /// Records the steps that a run would refuse. Stops at the first undefined step, because the
+    /// steps after it cannot be judged.
+    fn check_refusals(&mut self, case: &Case) {
+        for (index, step) in case.scenario.steps.iter().enumerate() {
+            let needs = self.needs_by_step.get(&(step.ty, step.value.clone()));
+            let can_run = needs.is_some_and(Result::is_ok);
+            if !can_run {
+                return;
+            }
+
+            for problem in refusals(case, index) {
+                self.add_step_mistake(&case.scenario.lines(index), &problem);
+            }
+        }
+    }
+
+    /// Checks the steps inside the team's definitions, even if no scenario uses them. Skips the
+    /// steps that depend on an argument or use another definition.
+    fn check_steps_of_definitions(&mut self) {
+        let definitions = self.definitions;
+        for definition in definitions {
+            for step in as_meant(definition.steps.clone(), definitions) {
+                if Definition::is_constant(&step)
+                    && !definitions.iter().any(|other| other.matches(&step))
+                {
+                    self.check_step(&step, &[Line::of(&step, &definition.place.file)]);
+                }
+            }
+        }
+    }
+
+    /// Records the definitions that hide a built-in step.
+    fn check_hidden_steps(&mut self) -> Result<(), SpecError> {
+        let subject = self.subject;
+        for error in hiding_definitions(&subject.system, subject.options.root())? {
+            let place = match &error {
+                SpecError::Form { place, .. } => place.clone(),
+                _ => Place::default(),
+            };
+            self.add_mistake(place, error.to_string());
+        }
+        Ok(())
+    }
+
+    /// Records where a guarantee of these cases does not match the document that it cites.
+    fn check_citations(&mut self, cases: &[Case], coverage: &Coverage) -> Result<(), SpecError> {
+        let subject = self.subject;
+        for (id, mismatches) in &coverage.mismatches {
+            let Some(case) = cases.iter().find(|case| case.guarantee == *id) else { continue };
+
+            for document in &subject.system.documents {
+                if document.path != case.scenario.place.file {
+                    continue;
+                }
+
+                let place = Place { column: 0, ..document.place_of(id, Root::CURRENT)? };
+                for mismatch in mismatches {
+                    let message = format!("{place}: {} {}", mismatch.text, mismatch.fix);
+                    self.add_mistake(place.clone(), message);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the workload that a step needs for this object, if the key `start` leaves it out.
+fn workload_not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) -> Option<String> {
+    let name = name.split(':').next()?;
+    let left_out = case.not_started(set);
+
+    let workload = set
+        .workloads()
+        .filter(|workload| left_out.contains(&workload.object.key()))
+        .find(|workload| provides(set, workload, kind, name))?;
+    Some(workload.object.subject())
+}
+
+/// Whether the workload is the named object, or runs the pods behind the named Service.
+fn provides<'s>(set: &'s ManifestSet, workload: &Workload<'s>, kind: &str, name: &str) -> bool {
+    match kind {
+        "Service" => {
+            workload.lasts() && services(set, workload).any(|service| service.is_called(name))
+        }
+        "workload" | "Job" => workload.object.is_called(name),
+        _ => false,
     }
 }

@@ -1,5 +1,7 @@
-//! How a scenario has ended. The steps begin this record, each later stage may change it, and it
-//! becomes the scenario's result.
+//! Records how a scenario has ended.
+//!
+//! Running the steps creates the record, and each later stage may change it. At the end it is
+//! copied into the scenario's result.
 
 use super::tick::Tick;
 use crate::{
@@ -9,23 +11,25 @@ use crate::{
 };
 use std::time::Duration;
 
+/// The outcome of a scenario so far, with the steps that led to it.
 #[derive(Debug)]
 pub(super) struct End {
     pub(super) outcome: Outcome,
-    /// What is known about the outcome: lines, cause and fix.
+    /// The details of a bad outcome: its lines, cause and fix.
     pub(super) failure: Option<Failure>,
-    /// The steps that ran, as the feature has them.
+    /// The steps that ran, as they are written in the feature.
     pub(super) steps: Vec<StepResult>,
     checks: Vec<PassedCheck>,
-    /// The index of the last one among the expanded steps.
+    /// The index of the last step that ran, counted after step definitions are expanded.
     pub(super) last_step: Option<usize>,
     /// The lines that lead to the step that failed.
     failed_lines: Vec<Line>,
+    /// The qualifiers of the pass. Used only if the scenario passes.
     pub(super) tick: Tick,
 }
 
 impl End {
-    /// Before any step has run.
+    /// Creates the record of a scenario in which no step has run.
     pub(super) fn new(outcome: Outcome) -> Self {
         Self {
             outcome,
@@ -38,39 +42,37 @@ impl End {
         }
     }
 
-    /// Adds the step with this index to those that ran. The steps of a definition count as its use.
+    /// Records that the step with this index has run. The steps inside a definition are recorded as
+    /// one step: the line that uses the definition.
     pub(super) fn record_step(&mut self, scenario: &Scenario, index: usize, took: Duration) {
         self.last_step = Some(index);
-        match self.steps.last_mut().filter(|_| scenario.continues(index)) {
-            Some(written) => written.took += took,
-            None => self.steps.push(StepResult { text: scenario.written(index), took }),
+        match self.steps.last_mut() {
+            Some(previous) if scenario.continues(index) => previous.took += took,
+            _ => self.steps.push(StepResult { text: scenario.written(index), took }),
         }
     }
 
-    /// Keeps what the checks of the last step have seen.
-    pub(super) fn record_checks(&mut self, seen: impl Iterator<Item = String>) {
+    /// Records the observations of the checks that passed in the last step.
+    pub(super) fn record_checks(&mut self, observations: impl Iterator<Item = String>) {
         let step = self.steps.len().saturating_sub(1);
-        self.checks.extend(seen.map(|saw| PassedCheck { step, saw }));
+        self.checks.extend(observations.map(|saw| PassedCheck { step, saw }));
     }
 
-    /// The step with this index has failed.
+    /// Records that the step with this index has failed.
     pub(super) fn fail_at(&mut self, scenario: &Scenario, index: usize, failure: Failure) {
         self.outcome = failure.clone().at(scenario.written(index));
         self.failed_lines = scenario.lines(index);
         self.failure = Some(failure);
     }
 
-    /// The scenario as a whole has failed. Reports name its first step.
+    /// Records that the scenario as a whole has failed. Reports name its first step.
     pub(super) fn fail(&mut self, failure: Failure) {
-        self.outcome = failure.clone().at(self
-            .steps
-            .first()
-            .map(|step| step.text.clone())
-            .unwrap_or_default());
+        let first_step = self.steps.first().map(|step| step.text.clone()).unwrap_or_default();
+        self.outcome = failure.clone().at(first_step);
         self.failure = Some(failure);
     }
 
-    /// What the steps saw does not count, for this reason.
+    /// Discards the outcome of the steps, and replaces it with the reason why it does not count.
     pub(super) fn discard(&mut self, reason: Failure) {
         self.outcome = reason.at(String::new());
         self.failure = None;
@@ -80,29 +82,40 @@ impl End {
         self.failure.as_ref().is_some_and(|failure| failure.is_due_to(circumstance))
     }
 
-    /// Adds the steps, and the failure or the tick.
+    /// Copies the steps into the result, together with the details of the failure or of the pass.
     pub(super) fn add_to(self, result: &mut ScenarioResult) {
         result.steps = self.steps;
         result.checks = self.checks;
         result.last_step = self.last_step;
-        if let Some(failure) = self.failure {
+
+        if let Some(failure) = &self.failure {
             result.step_lines = self.failed_lines;
-            result.manifests = failure.places().to_vec();
-            result.cause = failure.cause().cloned();
-            // A later stage may have replaced the outcome.
-            let is_its_outcome =
-                failure.clone().at(String::new()).standing() == self.outcome.standing();
-            result.stated_title = failure.title().filter(|_| is_its_outcome).map(str::to_owned);
-            result.findings = failure
-                .findings()
-                .iter()
-                .map(|finding| Finding { events: Vec::new(), ..finding.clone() })
-                .collect();
-            if failure.is_blocked() {
-                result.block();
-            }
+            add_failure(result, failure, &self.outcome);
         } else if self.outcome == Outcome::Passed {
             self.tick.add_to(result);
         }
+    }
+}
+
+/// Copies the details of a failure into the result. `outcome` is the final outcome of the scenario.
+fn add_failure(result: &mut ScenarioResult, failure: &Failure, outcome: &Outcome) {
+    result.manifests = failure.places().to_vec();
+    result.cause = failure.cause().cloned();
+
+    // A later stage may have replaced the outcome. The failure's title then no longer applies.
+    let original_outcome = failure.clone().at(String::new());
+    result.stated_title = if original_outcome.standing() == outcome.standing() {
+        failure.title().map(str::to_owned)
+    } else {
+        None
+    };
+
+    result.findings = failure
+        .findings()
+        .iter()
+        .map(|finding| Finding { events: Vec::new(), ..finding.clone() })
+        .collect();
+    if failure.is_blocked() {
+        result.block();
     }
 }

@@ -1,5 +1,8 @@
-//! The one way in which mutants and general mistakes are tried: the baseline, a cheap first round,
-//! and a second for what is still open.
+//! Runs the experiments of `mutate`, which test whether scenarios notice a mistake in the
+//! manifests.
+//!
+//! Mutants and general mistakes are tried in the same three stages: a baseline on the unchanged
+//! manifests, a cheap first round, and a second round for whatever is still undecided.
 
 use crate::{
     report::Purpose,
@@ -7,38 +10,39 @@ use crate::{
     verdicts::{ScenarioResult, mistakes::MutationRun},
 };
 
-/// Changes to the manifests of one system, with the scenarios that should notice them. It runs
-/// nothing itself.
+/// A set of changes to the manifests of one system, with the scenarios that should notice them.
+///
+/// An experiment only chooses cases and judges their results. It runs nothing itself.
 pub(crate) trait Experiment {
-    /// Its scenarios on the unchanged manifests.
+    /// Returns the experiment's scenarios on the unchanged manifests.
     fn baseline(&self) -> &[Case];
 
-    /// Whether it proves nothing unless the baseline runs.
+    /// Whether the experiment proves nothing unless the baseline runs.
     fn needs_baseline(&self) -> bool;
 
-    /// The cases that may make the others needless.
-    fn first_round(&self, seen: &Seen) -> Vec<Case>;
+    /// Returns the cases whose results may make the other cases unnecessary.
+    fn first_round(&self, results: &Seen) -> Vec<Case>;
 
-    /// The cases that the first round has left open.
-    fn second_round(&self, seen: &Seen) -> Vec<Case>;
+    /// Returns the cases that are still needed after the first round.
+    fn second_round(&self, results: &Seen) -> Vec<Case>;
 
-    /// Adds the fate of each change. After an interruption, results may be missing.
-    fn conclude(&self, seen: &Seen, run: &mut MutationRun);
+    /// Adds the fate of each change to `run`. After an interruption, results may be missing.
+    fn conclude(&self, results: &Seen, run: &mut MutationRun);
 }
 
-/// The results of one experiment so far, each list in the order of its cases.
+/// The results of one experiment so far. Each list is in the order of its cases.
 #[derive(Default)]
 pub(crate) struct Seen {
-    /// Of the whole run.
+    /// Whether the baseline of the whole run is green, not only that of this experiment.
     pub(super) has_green_baseline: bool,
     pub(super) baseline: Vec<ScenarioResult>,
     pub(super) first_round: Vec<ScenarioResult>,
     pub(super) second_round: Vec<ScenarioResult>,
 }
 
-/// Where cases run.
+/// Runs cases on behalf of the experiments.
 pub(crate) trait Executor {
-    /// Gives the results in the order of the cases.
+    /// Runs the cases, and returns their results in the same order.
     fn execute(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult>;
 
     fn is_interrupted(&self) -> bool;
@@ -46,88 +50,133 @@ pub(crate) trait Executor {
 
 /// The experiments of a run. The cases of a round run together, so that they fill the machine.
 pub(crate) struct Experiments<'a> {
-    all: Vec<(&'a dyn Experiment, Seen)>,
+    experiments: Vec<TrackedExperiment<'a>>,
     executor: &'a dyn Executor,
+}
+
+/// An experiment with its results so far.
+struct TrackedExperiment<'a> {
+    experiment: &'a dyn Experiment,
+    results: Seen,
+}
+
+#[derive(Clone, Copy)]
+enum ExperimentRound {
+    First,
+    Second,
+}
+
+impl TrackedExperiment<'_> {
+    fn cases(&self, round: ExperimentRound) -> Vec<Case> {
+        match round {
+            ExperimentRound::First => self.experiment.first_round(&self.results),
+            ExperimentRound::Second => self.experiment.second_round(&self.results),
+        }
+    }
+
+    fn results_mut(&mut self, round: ExperimentRound) -> &mut Vec<ScenarioResult> {
+        match round {
+            ExperimentRound::First => &mut self.results.first_round,
+            ExperimentRound::Second => &mut self.results.second_round,
+        }
+    }
 }
 
 impl<'a> Experiments<'a> {
     pub(crate) fn new(
-        all: impl IntoIterator<Item = &'a dyn Experiment>,
+        experiments: impl IntoIterator<Item = &'a dyn Experiment>,
         executor: &'a dyn Executor,
     ) -> Self {
-        Self {
-            all: all.into_iter().map(|experiment| (experiment, Seen::default())).collect(),
-            executor,
-        }
+        let experiments = experiments
+            .into_iter()
+            .map(|experiment| TrackedExperiment { experiment, results: Seen::default() })
+            .collect();
+        Self { experiments, executor }
     }
 
-    /// Runs each scenario once on the unchanged manifests, however many experiments have it.
+    /// Runs each scenario once on the unchanged manifests, however many experiments have it. With
+    /// `only_where_needed`, skips the experiments that can do without a baseline.
     pub(crate) fn run_baseline(&mut self, only_where_needed: bool) -> Vec<ScenarioResult> {
-        let mut cases: Vec<Case> = Vec::new();
-        let wanted = self
-            .all
-            .iter()
-            .filter(|(experiment, _)| !only_where_needed || experiment.needs_baseline());
-        for case in wanted.flat_map(|(experiment, _)| experiment.baseline()) {
-            if position(&cases, case).is_none() {
-                cases.push(case.clone());
-            }
-        }
+        let cases = self.baseline_cases(only_where_needed);
         let results = if cases.is_empty() {
             Vec::new()
         } else {
             self.executor.execute(Purpose::Baseline, &cases)
         };
-        for (experiment, seen) in &mut self.all {
-            seen.baseline = experiment
+
+        for tracked in &mut self.experiments {
+            tracked.results.baseline = tracked
+                .experiment
                 .baseline()
                 .iter()
-                .filter_map(|case| Some(results[position(&cases, case)?].clone()))
+                .filter_map(|case| position(&cases, case))
+                .map(|index| results[index].clone())
                 .collect();
         }
         results
     }
 
-    /// Runs both rounds, and adds the fates to a run that has its baseline.
+    /// Returns the cases of the baselines, without duplicates.
+    fn baseline_cases(&self, only_where_needed: bool) -> Vec<Case> {
+        let mut cases: Vec<Case> = Vec::new();
+        for tracked in &self.experiments {
+            if only_where_needed && !tracked.experiment.needs_baseline() {
+                continue;
+            }
+            for case in tracked.experiment.baseline() {
+                if position(&cases, case).is_none() {
+                    cases.push(case.clone());
+                }
+            }
+        }
+        cases
+    }
+
+    /// Runs both rounds, and adds the fates of the changes to `run`, which must already hold the
+    /// baseline.
     pub(crate) fn run_changes(mut self, run: &mut MutationRun) {
         let has_green_baseline = run.mutation.has_green_baseline();
-        self.all.iter_mut().for_each(|(_, seen)| seen.has_green_baseline = has_green_baseline);
-        self.round(|experiment, seen| experiment.first_round(seen), |seen| &mut seen.first_round);
-        self.round(|experiment, seen| experiment.second_round(seen), |seen| &mut seen.second_round);
+        for tracked in &mut self.experiments {
+            tracked.results.has_green_baseline = has_green_baseline;
+        }
+
+        self.run_round(ExperimentRound::First);
+        self.run_round(ExperimentRound::Second);
+
         run.mutation.interrupted = self.executor.is_interrupted();
         run.mutation.baseline.interrupted = run.mutation.interrupted;
-        for (experiment, seen) in &self.all {
-            experiment.conclude(seen, run);
+        for tracked in &self.experiments {
+            tracked.experiment.conclude(&tracked.results, run);
         }
     }
 
-    fn round(
-        &mut self,
-        cases_of: fn(&dyn Experiment, &Seen) -> Vec<Case>,
-        results_in: fn(&mut Seen) -> &mut Vec<ScenarioResult>,
-    ) {
+    fn run_round(&mut self, round: ExperimentRound) {
         if self.executor.is_interrupted() {
             return;
         }
-        let cases: Vec<Vec<Case>> =
-            self.all.iter().map(|(experiment, seen)| cases_of(*experiment, seen)).collect();
-        if cases.iter().all(Vec::is_empty) {
+
+        let cases_by_experiment: Vec<Vec<Case>> =
+            self.experiments.iter().map(|tracked| tracked.cases(round)).collect();
+        let all_cases = cases_by_experiment.concat();
+        if all_cases.is_empty() {
             return;
         }
-        let mut results = self.executor.execute(Purpose::Mutants, &cases.concat()).into_iter();
-        for ((_, seen), own) in self.all.iter_mut().zip(cases) {
-            results_in(seen).extend(results.by_ref().take(own.len()));
+
+        let mut results = self.executor.execute(Purpose::Mutants, &all_cases).into_iter();
+        for (tracked, cases) in self.experiments.iter_mut().zip(cases_by_experiment) {
+            tracked.results_mut(round).extend(results.by_ref().take(cases.len()));
         }
     }
 }
 
-/// Where the cases have the same scenario of the same system.
+/// Returns the index of the case that has the same scenario as `case`.
 fn position(cases: &[Case], case: &Case) -> Option<usize> {
     cases.iter().position(|other| is_same(other, case))
 }
 
-pub(super) fn is_same(one: &Case, other: &Case) -> bool {
-    one.subject.system.name == other.subject.system.name
-        && one.scenario.place == other.scenario.place
-        && one.scenario.name == other.scenario.name
+/// Whether both cases have the same scenario of the same system.
+pub(super) fn is_same(case: &Case, other: &Case) -> bool {
+    case.subject.system.name == other.subject.system.name
+        && case.scenario.place == other.scenario.place
+        && case.scenario.name == other.scenario.name
 }

@@ -1,4 +1,6 @@
-//! Judges what the files decide, although Redis did not start.
+//! Runs the checks that need only the manifest files, after Redis has failed to start.
+//!
+//! If the files alone violate the guarantee, the scenario reports that instead of the failed start.
 
 use super::{end::End, steps::explain};
 use crate::{
@@ -13,57 +15,62 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::time::Duration;
 
-/// After a failed start, runs the checks that follow it without the target. The first one that the
-/// files violate ends the scenario instead.
+/// After a failed start, runs the checks that follow it, without the target. If the files violate
+/// one of them, the scenario ends at that check instead.
 pub(super) async fn judge(case: &Case, world: &mut World, end: &mut End) {
-    let Some(start) = end.failure.as_ref().filter(|failure| failure.is_violation()) else { return };
-    if !world.has_only_files() || case.mutant.is_some() {
+    let Some(start_failure) = &end.failure else { return };
+    if !start_failure.is_violation() || !world.has_only_files() || case.mutant.is_some() {
         return;
     }
-    let failed_start = world.written_step();
+
+    let start_index = world.written_step();
     world.read_only_files(true);
-    let violation = first_violation(&case.scenario, failed_start + 1, world).await;
+    let violation = first_violation(&case.scenario, start_index + 1, world).await;
     world.read_only_files(false);
-    let Some((violated, violation)) = violation else {
-        world.go_to(failed_start);
+    let Some((check_index, check_failure)) = violation else {
+        world.go_to(start_index);
         return;
     };
-    record_failed_start(case, start, &end.outcome);
-    for index in failed_start + 1..=violated {
+
+    record_failed_start(case, start_failure, &end.outcome);
+    for index in start_index + 1..=check_index {
         end.record_step(&case.scenario, index, Duration::ZERO);
     }
-    end.fail_at(&case.scenario, violated, violation);
+    end.fail_at(&case.scenario, check_index, check_failure);
 }
 
-/// This may be the only scenario that saw the start fail.
-fn record_failed_start(case: &Case, start: &Failure, outcome: &Outcome) {
-    let mut errors = start.findings().to_vec();
+/// Records the failed start with the subject, because this may be the only scenario that saw it.
+fn record_failed_start(case: &Case, failure: &Failure, outcome: &Outcome) {
+    let mut errors = failure.findings().to_vec();
     if errors.is_empty() {
-        let seen = step_and_message(outcome).1.to_owned();
-        errors.push(rules::failed_start(
-            case.subject.system.name.clone(),
-            seen,
-            start.places().first().cloned(),
-        ));
+        let system = case.subject.system.name.clone();
+        let (_, message) = step_and_message(outcome);
+        let place = failure.places().first().cloned();
+        errors.push(rules::failed_start(system, message.to_owned(), place));
     }
+
     for error in errors {
-        case.subject.starts.record_error(error, start.cause().cloned());
+        case.subject.starts.record_error(error, failure.cause().cloned());
     }
 }
 
-/// The index and the failure of the first check that is violated, from the step `first` on.
+/// Runs the `Then` steps from the index `first` on. Returns the index and the failure of the first
+/// one that is violated.
 async fn first_violation(
     scenario: &Scenario,
     first: usize,
     world: &mut World,
 ) -> Option<(usize, Failure)> {
-    // Any other step may change what the checks after it are about.
-    for index in (first..scenario.steps.len())
-        .take_while(|index| scenario.steps.role(*index) == StepType::Then)
-    {
+    for index in first..scenario.steps.len() {
+        // Any other kind of step may change what the checks after it are about.
+        if scenario.steps.role(index) != StepType::Then {
+            break;
+        }
+
         let step = BoundStep::of(&scenario.steps[index]).ok().flatten()?;
         world.go_to(index);
         let Err(failure) = step.call(world).await else { continue };
+
         let failure = explain(world, &step, failure).await;
         if failure.is_violation()
             && let Err(failure) = recommendations::warn_if_recommended(world, failure)

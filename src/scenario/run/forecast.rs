@@ -1,11 +1,13 @@
-//! What the files show about a run before anything starts. It decides no verdict and no exit code.
+//! Predicts problems from the manifest files, before anything starts.
+//!
+//! The predictions only inform the user. They decide no verdict and no exit code.
 
 use crate::{
     base::{
         assumption::{Effect, Topic},
         redact::Redactor,
     },
-    manifest::{ManifestSet, Roles, Surroundings, Workload, complete, json::text},
+    manifest::{ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server},
     rules::{self, Category},
     scenario::{
         case::Subject,
@@ -15,9 +17,10 @@ use crate::{
     verdicts::finding::{Finding, Severity},
 };
 
-/// One line for each fault that `check` predicts, the errors first.
+/// Returns one line for each fault that `check` predicts, with the errors first.
 pub(crate) async fn predicted_faults(subject: &Subject) -> Vec<String> {
     let Ok(set) = subject.manifests().await else { return Vec::new() };
+
     let mut faults: Vec<&Finding> = subject
         .predictions()
         .await
@@ -33,73 +36,111 @@ pub(crate) async fn predicted_faults(subject: &Subject) -> Vec<String> {
     without_secrets(subject, &set, lines.collect()).await
 }
 
+/// Whether the finding is an error or may stop Redis, and the config file does not accept it.
 fn is_open_fault(subject: &Subject, finding: &Finding) -> bool {
-    // A guess about a client keeps no scenario from running.
+    // A guess about a client does not keep any scenario from running.
     let may_stop_redis = finding.is_failure && rules::category(&finding.id) != Category::Client;
+    let is_fault = finding.severity == Severity::Error || may_stop_redis;
+
     let is_accepted = finding
         .files(&subject.system.manifests)
         .any(|file| subject.config.acceptance(&finding.id, file).is_some());
-    (finding.severity == Severity::Error || may_stop_redis) && !is_accepted
+    is_fault && !is_accepted
 }
 
-/// One line for each reason why a server cannot be tested. `stand_ins` is given if no image can be
-/// pulled.
+/// Returns one line for each reason why a server cannot be tested.
+///
+/// `stand_ins` holds the programs that run instead of images. It is `None` if images can be pulled.
 pub(crate) async fn obstacles(subject: &Subject, stand_ins: Option<&Programs>) -> Vec<String> {
     let Ok(set) = subject.manifests().await else { return Vec::new() };
-    let untested = subject
-        .untested()
-        .iter()
-        .filter(|untested| !untested.needs_operator || stand_ins.is_some());
-    let mut lines: Vec<String> =
-        untested.map(|untested| format!("{}: {}", untested.place, untested.reason)).collect();
+
+    let mut lines = Vec::new();
+    for untested in subject.untested() {
+        if !untested.needs_operator || stand_ins.is_some() {
+            lines.push(format!("{}: {}", untested.place, untested.reason));
+        }
+    }
 
     let roles = Roles::of(&set);
-    if roles
-        .servers()
-        .any(|server| !server.config.missing.is_empty() || server.config.outside.is_some())
-    {
-        let completed =
-            complete(&set, &Surroundings { nodes: &[], classes: &[], has_disks: false });
-        lines.extend(
-            Roles::of(&completed.set)
-                .servers()
-                .filter_map(|server| invented_config(&roles, server)),
-        );
-    }
+    lines.extend(missing_config_files(&set, &roles));
     for server in roles.servers() {
         let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) else { continue };
-        lines
-            .extend(workload.object.obstacle().map(|(place, reason)| format!("{place}: {reason}")));
-
-        let ignored = workload.object.ignored_fields().into_iter();
-        let decisive = ignored.filter(|record| {
-            record.effect == Effect::Decides && matches!(record.topic, Topic::Any | Topic::Start)
-        });
-        lines.extend(decisive.map(|record| record.text));
-
-        let own_image =
-            workload.object.str_at(&format!("{}/image", server.id.pointer)).unwrap_or_default();
-        if stand_ins.is_some() && !Programs::is_configured(&subject.config.images, own_image) {
-            lines
-                .extend(of_later_settings(own_image, server).into_iter().map(|record| record.text));
-        }
-
-        for container in workload.containers().filter(|container| {
-            container.pointer == server.id.pointer || roles.is_awaited(container)
-        }) {
-            let image = text(container.json, "/image");
-            if let Some(Err(missing)) = stand_ins.map(|programs| programs.image(image)) {
-                lines.push(format!(
-                    "{}: {image}: {}",
-                    workload.object.place_of(&container.pointer),
-                    missing.reason
-                ));
-            }
+        lines.extend(workload_obstacles(&workload));
+        if let Some(programs) = stand_ins {
+            lines.extend(too_new_settings(subject, &workload, server));
+            lines.extend(images_without_stand_in(programs, &roles, &workload, server));
         }
     }
+
     lines.sort();
     lines.dedup();
     without_secrets(subject, &set, lines).await
+}
+
+/// Returns a line for each server whose config file is not in the manifests.
+fn missing_config_files(set: &ManifestSet, roles: &Roles) -> Vec<String> {
+    let lacks_a_file = roles
+        .servers()
+        .any(|server| !server.config.missing.is_empty() || server.config.outside.is_some());
+    if !lacks_a_file {
+        return Vec::new();
+    }
+
+    let completed = complete(set, &Surroundings { nodes: &[], classes: &[], has_disks: false });
+    let completed_roles = Roles::of(&completed.set);
+    completed_roles.servers().filter_map(|server| invented_config(roles, server)).collect()
+}
+
+/// Returns a line if the workload cannot be tested at all, and one for each ignored field that
+/// decides whether it starts.
+fn workload_obstacles(workload: &Workload<'_>) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some((place, reason)) = workload.object.obstacle() {
+        lines.push(format!("{place}: {reason}"));
+    }
+
+    for ignored in workload.object.ignored_fields() {
+        let concerns_start = matches!(ignored.topic, Topic::Any | Topic::Start);
+        if ignored.effect == Effect::Decides && concerns_start {
+            lines.push(ignored.text);
+        }
+    }
+    lines
+}
+
+/// Returns a line for each setting that is too new for the server's image, although its stand-in
+/// accepts it. Skips an image for which the config file names a program.
+fn too_new_settings(subject: &Subject, workload: &Workload<'_>, server: &Server) -> Vec<String> {
+    let image_pointer = format!("{}/image", server.id.pointer);
+    let image = workload.object.str_at(&image_pointer).unwrap_or_default();
+    if Programs::is_configured(&subject.config.images, image) {
+        return Vec::new();
+    }
+
+    of_later_settings(image, server).into_iter().map(|assumption| assumption.text).collect()
+}
+
+/// Returns a line for each image that the server needs and that no program can stand in for.
+fn images_without_stand_in(
+    programs: &Programs,
+    roles: &Roles,
+    workload: &Workload<'_>,
+    server: &Server,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for container in workload.containers() {
+        let is_needed = container.pointer == server.id.pointer || roles.is_awaited(&container);
+        if !is_needed {
+            continue;
+        }
+
+        let image = text(container.json, "/image");
+        if let Err(missing) = programs.image(image) {
+            let place = workload.object.place_of(&container.pointer);
+            lines.push(format!("{place}: {image}: {}", missing.reason));
+        }
+    }
+    lines
 }
 
 async fn without_secrets(subject: &Subject, set: &ManifestSet, lines: Vec<String>) -> Vec<String> {

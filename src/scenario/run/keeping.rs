@@ -1,4 +1,7 @@
-//! Which scenarios stay up after their end, so that a person can look at them; it shows nothing.
+//! Decides which deployments stay up after their scenario, so that the user can inspect them.
+//!
+//! This implements `--keep`, but prints nothing. It also holds the deployments of interrupted
+//! scenarios until the report is written.
 
 use crate::{
     scenario::{
@@ -14,35 +17,45 @@ use std::{
     sync::Arc,
 };
 
-/// Keeps scenarios that did not hold, up to a number and one repetition of each.
+/// Keeps the deployments of a limited number of failed or broken scenarios, and at most one
+/// repetition of each.
 #[derive(Default)]
 pub struct Keeping {
-    most: usize,
-    /// System, guarantee and scenario: a second repetition of what is kept already shows nothing
-    /// new.
-    chosen: RefCell<BTreeSet<[String; 3]>>,
+    /// The maximum number of scenarios to keep.
+    capacity: usize,
+    /// The scenarios that were chosen to stay up. A second repetition would show nothing new.
+    chosen: RefCell<BTreeSet<ScenarioKey>>,
     kept: RefCell<Vec<Kept>>,
-    let_go: Cell<usize>,
-    /// The interrupted scenarios that are still up; `None` if they go down before the report.
+    /// The number of failed or broken scenarios that could not be kept.
+    rejected: Cell<usize>,
+    /// The interrupted scenarios that are still up; `None` if they are torn down before the report.
     interrupted: Option<RefCell<Vec<World>>>,
 }
 
-/// A scenario that stays up.
+/// Identifies a scenario across its repetitions.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ScenarioKey {
+    system: String,
+    guarantee: String,
+    scenario: String,
+}
+
+/// A scenario whose deployment stays up.
 pub struct Kept {
-    /// What became of it.
+    /// The result of the scenario.
     pub result: ScenarioResult,
     world: World,
 }
 
 impl Keeping {
-    /// Keeps at most so many; none with 0, which is how runs usually are.
+    /// Keeps at most `capacity` scenarios. The default is 0, which keeps none.
     #[must_use]
-    pub fn at_most(most: usize) -> Self {
-        Self { most, ..Self::default() }
+    pub fn at_most(capacity: usize) -> Self {
+        Self { capacity, ..Self::default() }
     }
 
     /// Leaves interrupted scenarios up until [`Self::clean_up`], so that the report does not wait
-    /// for that.
+    /// for their teardown.
     pub(crate) fn with_late_cleanup(self) -> Self {
         Self { interrupted: Some(RefCell::default()), ..self }
     }
@@ -51,68 +64,78 @@ impl Keeping {
         self.interrupted.as_ref()
     }
 
+    /// Tears down the interrupted scenarios that are still up.
     pub(crate) async fn clean_up(&self) -> anyhow::Result<()> {
         let mut worlds = self.interrupted().map(RefCell::take).unwrap_or_default();
-        let downs = futures::future::join_all(worlds.iter_mut().map(World::down)).await;
-        downs.into_iter().collect::<Step>().map_err(|failure| {
+        let teardowns = futures::future::join_all(worlds.iter_mut().map(World::down)).await;
+
+        teardowns.into_iter().collect::<Step>().map_err(|failure| {
             anyhow::anyhow!("an interrupted scenario was not cleaned up: {failure}")
         })
     }
 
-    /// Whether a scenario that has ended so is to stay up: it is violated or broken, there is
-    /// something to look at, it keeps no others waiting, and there is room.
+    /// Decides whether a scenario with this outcome stays up, and reserves a slot for it if so.
+    ///
+    /// It stays up if it has failed or is broken, has deployed something, keeps no other scenario
+    /// waiting, and there is a free slot.
     pub(super) fn takes(
         &self,
         case: &Case,
         outcome: &Outcome,
-        stands: bool,
-        holds_others_up: bool,
+        is_deployed: bool,
+        blocks_others: bool,
     ) -> bool {
-        if self.most == 0
-            || !stands
-            || !matches!(outcome, Outcome::Failed { .. } | Outcome::Broken { .. })
-        {
+        let went_wrong = matches!(outcome, Outcome::Failed { .. } | Outcome::Broken { .. });
+        if self.capacity == 0 || !is_deployed || !went_wrong {
             return false;
         }
-        let scenario =
-            [case.subject.system.name.clone(), case.guarantee.clone(), case.scenario.name.clone()];
+
+        let key = ScenarioKey {
+            system: case.subject.system.name.clone(),
+            guarantee: case.guarantee.clone(),
+            scenario: case.scenario.name.clone(),
+        };
         let mut chosen = self.chosen.borrow_mut();
-        let takes = !holds_others_up && chosen.len() < self.most && chosen.insert(scenario);
-        if !takes {
-            self.let_go.set(self.let_go.get() + 1);
+        let is_full = chosen.len() >= self.capacity;
+        if blocks_others || is_full || chosen.contains(&key) {
+            self.rejected.set(self.rejected.get() + 1);
+            return false;
         }
-        takes
+
+        chosen.insert(key);
+        true
     }
 
-    /// Takes it in, once its evidence is written.
+    /// Stores a chosen scenario, once its evidence is written.
     pub(super) fn keep(&self, result: ScenarioResult, world: World) {
         self.kept.borrow_mut().push(Kept { result, world });
     }
 
-    /// What stays up, in the order of the ends, now in the hands of the caller, who takes it down.
+    /// Removes and returns the scenarios that stay up, in the order in which they ended. The caller
+    /// must tear them down.
     #[must_use]
     pub fn take(&self) -> Vec<Kept> {
         self.kept.take()
     }
 
-    /// How many were taken down since there was no room, since another repetition of theirs is
-    /// kept, or since all others waited for them.
+    /// Returns the number of failed or broken scenarios that were torn down anyway: there was no
+    /// free slot, another repetition is kept, or all other scenarios were waiting for them.
     #[must_use]
     pub fn let_go(&self) -> usize {
-        self.let_go.get()
+        self.rejected.get()
     }
 }
 
 impl Kept {
-    /// Where it runs, and the container of Redis there as it is now, as far as there are any.
+    /// Returns the target, and the current Redis container if there is one. `None` if nothing runs.
     pub async fn look(&mut self) -> Option<(Arc<dyn Target>, Option<ContainerRef>)> {
         self.world.look().await
     }
 
-    /// Takes it down.
+    /// Tears the deployment down.
     ///
     /// # Errors
-    /// A failure when something of it stays.
+    /// Fails if a part of it cannot be removed.
     pub async fn down(mut self) -> Step {
         self.world.down().await
     }

@@ -11,76 +11,87 @@ use std::{
 
 /// How often the number of jobs is adjusted.
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
-/// The default of `--jobs` for each core. A run that is allowed more begins with these.
+/// The default of `--jobs` for each core. A run that is allowed more jobs starts with this many.
 pub(crate) const JOBS_PER_CORE: u16 = 10;
-/// A run keeps these under any load.
-const LEAST_PER_CORE: usize = 5;
-/// Shares of the time spent waiting for a processor.
+/// The number of jobs for each core that a run keeps under any load.
+const MIN_JOBS_PER_CORE: usize = 5;
+/// Below this share of time spent waiting for a processor, the number of jobs rises.
 const IDLE: f64 = 0.1;
+/// From this share on, the number of jobs falls.
 const BUSY: f64 = 0.3;
+/// From this share on, the load may be the cause of a failure.
 const OVERLOADED: f64 = 0.5;
-/// Every run is busy while its first pods start.
+/// A shorter overload does not count, because every run is busy while its first pods start.
 const SHORTEST_OVERLOAD: Duration = Duration::from_secs(15);
 
-/// Must stay on the thread that started it.
+/// Measures how long the current thread waits for a processor. It must stay on the thread that
+/// started it.
 pub(super) struct Meter {
     began: Instant,
-    waited: Duration,
+    /// The thread's total waiting time when the measurement began.
+    waited_before: Duration,
 }
 
 impl Meter {
     pub(super) fn start() -> Self {
-        Self { began: Instant::now(), waited: time_in_run_queue() }
+        Self { began: Instant::now(), waited_before: time_in_run_queue() }
     }
 
+    /// Returns the share of the time since the start that the thread has spent waiting.
     fn waiting_share(&self) -> f64 {
-        time_in_run_queue().saturating_sub(self.waited).div_duration_f64(self.began.elapsed())
+        let waited = time_in_run_queue().saturating_sub(self.waited_before);
+        waited.div_duration_f64(self.began.elapsed())
     }
 
-    /// Says so if the machine has been overloaded since the start.
+    /// Returns a description of the overload, if the machine has been overloaded since the start.
     pub(super) fn overload(&self) -> Option<String> {
         let share = self.waiting_share();
         let is_overloaded = share >= OVERLOADED && self.began.elapsed() >= SHORTEST_OVERLOAD;
-        is_overloaded
-            .then(|| format!("the run waited for a processor {:.0} % of the time", share * 100.0))
+        if !is_overloaded {
+            return None;
+        }
+        Some(format!("the run waited for a processor {:.0} % of the time", share * 100.0))
     }
 }
 
-/// Zero where the kernel does not count it.
+/// Returns the total time that this thread has waited for a processor, or zero if the kernel does
+/// not count it.
 fn time_in_run_queue() -> Duration {
     let Ok(counters) = fs::read_to_string("/proc/thread-self/schedstat") else {
         return Duration::ZERO;
     };
-    counters
-        .split(' ')
-        .nth(1)
-        .and_then(|nanos| nanos.parse().ok())
-        .map_or(Duration::ZERO, Duration::from_nanos)
+
+    // The second field is the waiting time in nanoseconds.
+    let nanos = counters.split(' ').nth(1).and_then(|field| field.parse().ok());
+    nanos.map_or(Duration::ZERO, Duration::from_nanos)
 }
 
-/// How many of the allowed jobs the machine can take. It rises slowly, because a scenario causes
-/// most of its load after its start.
+/// Adapts the number of jobs to the load of the machine.
+///
+/// The number rises slowly, because a scenario causes most of its load some time after its start.
 pub(super) struct Throttle {
+    /// The number of jobs that may run now.
     pub(super) jobs: usize,
-    least: usize,
-    most: usize,
+    min_jobs: usize,
+    max_jobs: usize,
     meter: Meter,
 }
 
 impl Throttle {
-    pub(super) fn up_to(most: usize) -> Self {
-        Self::for_cores(most, available_parallelism().map_or(1, usize::from))
+    pub(super) fn up_to(max_jobs: usize) -> Self {
+        Self::for_cores(max_jobs, available_parallelism().map_or(1, usize::from))
     }
 
-    fn for_cores(most: usize, cores: usize) -> Self {
+    fn for_cores(max_jobs: usize, cores: usize) -> Self {
         Self {
-            jobs: most.min(usize::from(JOBS_PER_CORE) * cores),
-            least: most.min(LEAST_PER_CORE * cores),
-            most,
+            jobs: max_jobs.min(usize::from(JOBS_PER_CORE) * cores),
+            min_jobs: max_jobs.min(MIN_JOBS_PER_CORE * cores),
+            max_jobs,
             meter: Meter::start(),
         }
     }
 
+    /// Adjusts the number of jobs, at most once per [`PERIOD`].
     pub(super) fn update(&mut self) {
         if self.meter.began.elapsed() >= PERIOD {
             self.adjust(self.meter.waiting_share());
@@ -90,9 +101,9 @@ impl Throttle {
 
     fn adjust(&mut self, waiting_share: f64) {
         if waiting_share >= BUSY {
-            self.jobs = self.least.max(self.jobs * 3 / 4);
+            self.jobs = self.min_jobs.max(self.jobs * 3 / 4);
         } else if waiting_share < IDLE {
-            self.jobs = self.most.min(self.jobs + 1);
+            self.jobs = self.max_jobs.min(self.jobs + 1);
         }
     }
 }

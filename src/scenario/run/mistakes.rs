@@ -1,9 +1,13 @@
-//! The experiment with the general mistakes in a system: first whether Redis starts with each and
-//! takes it, then every scenario under it.
+//! The experiment that tests whether a system's scenarios notice general mistakes.
+//!
+//! A general mistake, such as turning persistence off, can be made in any manifests. The first
+//! round checks whether Redis starts with each mistake, and whether the mistake takes effect. The
+//! second round runs every scenario under each mistake that is still undecided, and the targeted
+//! mutants.
 
 use super::{
     NOTHING_TO_CHANGE,
-    blocking::{ended_in_precondition, is_base, last_step},
+    blocking::{ended_in_precondition, ended_on_unchanged_manifests},
     experiment::{Experiment, Seen, is_same},
     side_checks::Depth,
     targeted::{self, Targeted},
@@ -11,7 +15,7 @@ use super::{
 use crate::{
     manifest::{ManifestSet, Roles},
     plan::{
-        mutants::{change::Settings, mistakes::Mistake},
+        mutants::{Mutant, change::Settings, mistakes::Mistake},
         spec::Scenario,
     },
     scenario::case::{Case, Subject},
@@ -35,42 +39,46 @@ pub(crate) struct Challenge {
     roles: Roles,
     /// The selected cases; at least one.
     cases: Vec<Case>,
-    candidates: Vec<Candidate>,
+    mistakes: Vec<PreparedMistake>,
     targeted: Vec<Targeted>,
+    /// Whether the target is a cluster that others use.
     is_target_in_use: bool,
-    /// They start each Redis with and without each mistake. A fatal start is thus awaited once, and
-    /// not by every scenario.
+    /// The cases of the first round, which start each Redis with and without each mistake. The run
+    /// thus waits only once for a Redis that cannot start, and not in every scenario.
     starts: Vec<Case>,
 }
 
-/// A mistake on its way to a fate.
-struct Candidate {
+/// A general mistake, applied to the system's manifests.
+struct PreparedMistake {
     mistake: &'static Mistake,
-    /// The manifests with the mistake, or why it is not made.
+    /// The manifests with the mistake, or its fate if it is not made.
     changed: Result<ManifestSet, MistakeFate>,
-    comparisons: Vec<Comparison>,
+    comparisons: Vec<StartComparison>,
 }
 
-/// A scenario under a mistake.
-struct Pair<'c> {
-    mistake: &'static str,
+/// A case of the second round: a scenario under a mistake.
+struct MutatedCase<'c> {
+    mutant_name: &'static str,
     original: &'c Case,
     changed: Case,
 }
 
-/// What a start of Redis showed.
+/// The result of starting a Redis in the first round.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Start {
+enum StartOutcome {
+    /// Redis does not start, for this reason.
     Fails(String),
+    /// Redis runs with the settings that the mistake sets.
     WithTheSettings,
     WithOtherSettings,
     Unknown,
 }
 
-/// One Redis before and after a mistake, each by its index in the list of starts.
-struct Comparison {
+/// The starts of one Redis without and with a mistake. Both are indices into the list of starts.
+struct StartComparison {
     before: usize,
     after: usize,
+    /// Whether the mistake sets any Redis settings.
     has_settings: bool,
 }
 
@@ -79,90 +87,54 @@ impl Experiment for Challenge {
         &self.cases
     }
 
-    /// A general mistake names no step that must fail, so a guarantee that is red already would
-    /// seem to notice each.
+    /// A general mistake names no step that must fail. Without a baseline, a guarantee that fails
+    /// anyway would seem to notice every mistake.
     fn needs_baseline(&self) -> bool {
         true
     }
 
-    fn first_round(&self, seen: &Seen) -> Vec<Case> {
-        if seen.has_green_baseline { self.starts.clone() } else { Vec::new() }
+    fn first_round(&self, results: &Seen) -> Vec<Case> {
+        if results.has_green_baseline { self.starts.clone() } else { Vec::new() }
     }
 
-    fn second_round(&self, seen: &Seen) -> Vec<Case> {
-        if seen.has_green_baseline {
-            self.pairs(seen).into_iter().map(|pair| pair.changed).collect()
-        } else {
-            Vec::new()
+    fn second_round(&self, results: &Seen) -> Vec<Case> {
+        if !results.has_green_baseline {
+            return Vec::new();
         }
+        self.mutated_cases(results).into_iter().map(|mutated| mutated.changed).collect()
     }
 
-    fn conclude(&self, seen: &Seen, run: &mut MutationRun) {
-        let system = &self.subject().system.name;
-        run.mistakes.systems.push(system.clone());
-        // After an interruption, what else might have noticed was not tried.
-        if !seen.has_green_baseline
-            || run.mutation.interrupted
-            || self.mutant_names().next().is_none()
-        {
+    fn conclude(&self, results: &Seen, run: &mut MutationRun) {
+        run.mistakes.systems.push(self.subject().system.name.clone());
+
+        // After an interruption, a scenario that did not run might have noticed a mistake.
+        let has_mutants = self.mutant_names().next().is_some();
+        if !results.has_green_baseline || run.mutation.interrupted || !has_mutants {
             return;
         }
-        let mut guarantees = self.guarantees(seen);
-        let is_whole = self.passing(seen).count() == self.cases.len();
-        for candidate in &self.candidates {
-            let mutant = &candidate.mistake.mutant;
-            let harmless: Option<Vec<&str>> =
-                self.roles.redis.iter().map(candidate.mistake.harmless).collect();
-            let why_harmless = harmless.and_then(|reasons| reasons.first().copied());
-            let fate = match fate(
-                mutant.name,
-                self.early_fate(candidate, seen),
-                &guarantees,
-                why_harmless,
-            ) {
-                MistakeFate::Survived if !is_whole => MistakeFate::Undecided {
-                    reason: "no scenario that this target can run notices it".into(),
-                },
-                fate => fate,
-            };
+
+        let mut guarantees = self.guarantees_with_reactions(results);
+        for prepared in &self.mistakes {
+            let fate = self.fate_of_general(prepared, results, &guarantees);
             for guarantee in &mut guarantees {
-                let is_touched = self.touches(candidate.mistake, &fate, guarantee);
-                let misses_lost_data = is_touched && self.has_unproven_data_check(guarantee);
-                guarantee.is_touched |= is_touched || run.mistakes.scope == Scope::Selected;
-                guarantee.misses_lost_data |= misses_lost_data;
+                let is_missed = self.should_have_noticed(guarantee, prepared.mistake, &fate);
+                guarantee.is_touched |= is_missed || run.mistakes.scope == Scope::Selected;
+                guarantee.misses_lost_data |= is_missed && self.has_unproven_data_check(guarantee);
             }
-            run.mistakes.results.push(MistakeResult {
-                system: system.clone(),
-                mutant: mutant.name,
-                change: mutant.what,
-                fate,
-            });
+            run.mistakes.results.push(self.mistake_result(&prepared.mistake.mutant, fate));
         }
+
         for targeted in &self.targeted {
-            let mutant = targeted.mutant;
-            let refusal = self
-                .refuses(targeted)
-                .then(|| MistakeFate::Undecided { reason: MAY_EXPOSE.into() });
-            // The check refuses the new value, so a scenario that passes has not seen it.
-            let fate = fate(
-                mutant.name,
-                refusal,
-                &guarantees,
-                Some("the new value is overridden, or the step does not depend on it"),
-            );
-            run.mistakes.results.push(MistakeResult {
-                system: system.clone(),
-                mutant: mutant.name,
-                change: mutant.what,
-                fate,
-            });
+            let fate = self.fate_of_targeted(targeted, &guarantees);
+            run.mistakes.results.push(self.mistake_result(targeted.mutant, fate));
         }
         run.mistakes.guarantees.extend(guarantees);
     }
 }
 
 impl Challenge {
-    /// If others use the target, no mistake may open Redis to them.
+    /// Applies each mistake to the manifests, and plans the first round. If others use the target,
+    /// mistakes that would open Redis to them are not made.
     pub(crate) fn new(
         set: Arc<ManifestSet>,
         cases: Vec<Case>,
@@ -170,230 +142,229 @@ impl Challenge {
         targeted: Vec<Targeted>,
         is_target_in_use: bool,
     ) -> Self {
-        let mut challenge = Self {
+        let mut experiment = Self {
             roles: Roles::of(&set),
             set,
             cases,
-            candidates: Vec::new(),
+            mistakes: Vec::new(),
             targeted,
             is_target_in_use,
             starts: Vec::new(),
         };
-        let mut unchanged = BTreeMap::new();
+
+        let mut unchanged_starts = BTreeMap::new();
         for &mistake in mistakes {
-            let changed = make(mistake, &challenge.set, is_target_in_use);
-            let comparisons = changed
-                .as_ref()
-                .map(|changed| challenge.add_starts(mistake, changed, &mut unchanged))
-                .unwrap_or_default();
-            challenge.candidates.push(Candidate { mistake, changed, comparisons });
+            let changed = apply_mistake(mistake, &experiment.set, is_target_in_use);
+            let comparisons = match &changed {
+                Ok(changed) => experiment.add_starts(mistake, changed, &mut unchanged_starts),
+                Err(_) => Vec::new(),
+            };
+            experiment.mistakes.push(PreparedMistake { mistake, changed, comparisons });
         }
-        challenge
+        experiment
     }
 
     pub(crate) fn subject(&self) -> &Subject {
         &self.cases[0].subject
     }
 
+    /// Returns the names of the general mistakes, then those of the targeted mutants.
     pub(crate) fn mutant_names(&self) -> impl Iterator<Item = &'static str> {
-        let general = self.candidates.iter().map(|candidate| candidate.mistake.mutant.name);
+        let general = self.mistakes.iter().map(|prepared| prepared.mistake.mutant.name);
         general.chain(self.targeted.iter().map(|targeted| targeted.mutant.name))
     }
 
-    fn refuses(&self, targeted: &Targeted) -> bool {
-        self.is_target_in_use && targeted.is_deployed
-    }
-
-    fn cases_of(&self, feature: &str, id: &str) -> Vec<&Case> {
-        self.cases.iter().filter(|case| case.feature == feature && case.guarantee == id).collect()
-    }
-
-    /// Whether the guarantee held under a mistake that it should notice. A check of recovery may
-    /// leave the data to another guarantee.
-    fn touches(&self, mistake: &Mistake, fate: &MistakeFate, guarantee: &Challenged) -> bool {
-        let has_held = guarantee.mistakes.iter().any(|attempt| {
-            attempt.mutant == mistake.mutant.name && attempt.reaction == Reaction::Holds
-        });
-        let mut cases = self.cases_of(&guarantee.feature, &guarantee.id).into_iter();
-        match fate {
-            _ if !mistake.loses_data || !has_held => false,
-            MistakeFate::Survived => {
-                cases.any(|case| targeted::checks_data(case) || targeted::checks_recovery(case))
-            }
-            MistakeFate::Killed { .. } => cases.any(targeted::checks_data),
-            _ => false,
-        }
-    }
-
-    fn has_unproven_data_check(&self, guarantee: &Challenged) -> bool {
-        let mut violated = guarantee
-            .mistakes
-            .iter()
-            .filter(|attempt| matches!(attempt.reaction, Reaction::Violated { .. }));
-        violated.all(|attempt| Targeted::may_be_called(attempt.mutant))
-            && self
-                .cases_of(&guarantee.feature, &guarantee.id)
-                .into_iter()
-                .any(targeted::checks_data)
-    }
-
-    /// `unchanged` has the starts without a mistake, by their Redis and settings. Mistakes share
-    /// them.
+    /// Adds the first round's cases for one mistake.
+    ///
+    /// Mistakes share their starts on the unchanged manifests. `unchanged_starts` holds the index
+    /// of each such start, by its Redis and the settings that it checks.
     fn add_starts(
         &mut self,
         mistake: &'static Mistake,
         changed: &ManifestSet,
-        unchanged: &mut BTreeMap<(usize, Settings), usize>,
-    ) -> Vec<Comparison> {
+        unchanged_starts: &mut BTreeMap<(usize, Settings), usize>,
+    ) -> Vec<StartComparison> {
         let name = mistake.mutant.name;
         let mut comparisons = Vec::new();
-        for index in one_of_each_group(&self.roles) {
-            let Some(new_index) = changed.counterpart(&self.set, index) else { continue };
-            let settings = (mistake.settings)(&self.roles, &self.roles.redis[index]);
-            let question = if settings.is_empty() {
-                "unchanged: Redis starts".into()
-            } else {
+        for redis in one_redis_per_deployment(&self.roles) {
+            let Some(changed_redis) = changed.counterpart(&self.set, redis) else { continue };
+            let settings = (mistake.settings)(&self.roles, &self.roles.redis[redis]);
+            let has_settings = !settings.is_empty();
+
+            let title = if has_settings {
                 format!("unchanged: has Redis {name} already?")
+            } else {
+                "unchanged: Redis starts".into()
             };
-            let before = *unchanged
-                .entry((index, settings))
-                .or_insert_with(|| self.add_start(self.start(&question, index, settings)));
-            let start = self.start(&format!("{name}: Redis starts with it"), new_index, settings);
+            let before = *unchanged_starts
+                .entry((redis, settings))
+                .or_insert_with(|| self.add_start(self.start_case(&title, redis, settings)));
+
+            let title = format!("{name}: Redis starts with it");
+            let start = self.start_case(&title, changed_redis, settings);
             let after = self.add_start(Case { mutant: Some(&mistake.mutant), ..start });
-            comparisons.push(Comparison { before, after, has_settings: !settings.is_empty() });
+
+            comparisons.push(StartComparison { before, after, has_settings });
         }
         comparisons
     }
 
-    /// Returns its index.
+    /// Adds a case to the first round, and returns its index.
     fn add_start(&mut self, start: Case) -> usize {
         self.starts.push(start);
         self.starts.len() - 1
     }
 
-    /// A scenario that starts this Redis and asks it for these settings.
-    fn start(&self, name: &str, redis: usize, settings: Settings) -> Case {
-        let step = |keyword: &str, ty, text| {
-            Step::builder().keyword(keyword.into()).ty(ty).value(text).build()
-        };
-        let mut steps = vec![step("Given", StepType::Given, "Redis runs".to_owned())];
+    /// Returns a case that starts this Redis and checks that it has these settings.
+    fn start_case(&self, title: &str, redis: usize, settings: Settings) -> Case {
+        let mut steps = vec![build_step("Given", StepType::Given, "Redis runs".to_owned())];
         for (name, value) in settings {
-            steps.push(step(
-                "Then",
-                StepType::Then,
-                format!("the setting \"{name}\" of each master is \"{value}\""),
-            ));
+            let text = format!("the setting \"{name}\" of each master is \"{value}\"");
+            steps.push(build_step("Then", StepType::Then, text));
         }
-        let like = &self.cases[0];
+
+        let template = &self.cases[0];
         let scenario = Arc::new(Scenario {
-            name: name.into(),
-            place: like.scenario.place.clone(),
+            name: title.into(),
+            place: template.scenario.place.clone(),
             steps: steps.into(),
             tags: Vec::new(),
         });
         Case {
             guarantee: "start".into(),
-            promise: name.into(),
+            promise: title.into(),
             scenario,
             redis: Some(redis),
-            ..like.clone()
+            ..template.clone()
         }
     }
 
-    /// The fate of a mistake unless a guarantee turns red, if the first round decides it.
-    fn early_fate(&self, candidate: &Candidate, seen: &Seen) -> Option<MistakeFate> {
-        let starts: Vec<Start> = self
+    /// Returns the fate of a mistake if it is known after the first round. A guarantee that is
+    /// violated in the second round overrides it.
+    fn early_fate(&self, prepared: &PreparedMistake, results: &Seen) -> Option<MistakeFate> {
+        if let Err(fate) = &prepared.changed {
+            return Some(fate.clone());
+        }
+
+        let starts: Vec<StartOutcome> = self
             .starts
             .iter()
-            .zip(&seen.first_round)
-            .map(|(case, result)| Start::of(case, result))
+            .zip(&results.first_round)
+            .map(|(case, result)| StartOutcome::from_result(case, result))
             .collect();
-        candidate
-            .changed
-            .as_ref()
-            .err()
-            .cloned()
-            .or_else(|| fate_of_start(&candidate.comparisons, &starts))
+        fate_from_starts(&prepared.comparisons, &starts)
     }
 
-    /// The cases that pass on the unchanged manifests.
-    fn passing(&self, seen: &Seen) -> impl Iterator<Item = &Case> {
+    /// Returns the cases that pass on the unchanged manifests.
+    fn passing_cases(&self, results: &Seen) -> impl Iterator<Item = &Case> {
         self.cases
             .iter()
-            .zip(&seen.baseline)
+            .zip(&results.baseline)
             .filter(|(_, result)| result.outcome == Outcome::Passed)
             .map(|(case, _)| case)
     }
 
-    /// The second round.
-    fn pairs(&self, seen: &Seen) -> Vec<Pair<'_>> {
-        let mut pairs = Vec::new();
-        for candidate in &self.candidates {
-            let fate = self.early_fate(candidate, seen);
-            for original in self.passing(seen).filter(|case| can_notice(case, fate.as_ref())) {
-                pairs.extend(self.under(candidate, original).map(|changed| Pair {
-                    mistake: candidate.mistake.mutant.name,
-                    original,
-                    changed,
-                }));
+    /// Returns the cases of the second round.
+    fn mutated_cases(&self, results: &Seen) -> Vec<MutatedCase<'_>> {
+        let mut mutated = Vec::new();
+        for prepared in &self.mistakes {
+            let mutant_name = prepared.mistake.mutant.name;
+            let early_fate = self.early_fate(prepared, results);
+            for original in self.passing_cases(results) {
+                if can_notice(original, early_fate.as_ref())
+                    && let Some(changed) = self.case_under_mistake(prepared, original)
+                {
+                    mutated.push(MutatedCase { mutant_name, original, changed });
+                }
             }
         }
-        for targeted in self.targeted.iter().filter(|targeted| !self.refuses(targeted)) {
-            if self.passing(seen).any(|case| is_same(case, &targeted.original)) {
-                pairs.push(Pair {
-                    mistake: targeted.mutant.name,
+
+        for targeted in self.targeted.iter().filter(|targeted| !self.may_expose_redis(targeted)) {
+            if self.passing_cases(results).any(|case| is_same(case, &targeted.original)) {
+                mutated.push(MutatedCase {
+                    mutant_name: targeted.mutant.name,
                     original: &targeted.original,
                     changed: targeted.changed.clone(),
                 });
             }
         }
-        pairs
+        mutated
     }
 
-    /// Each guarantee with its reactions.
-    fn guarantees(&self, seen: &Seen) -> Vec<Challenged> {
-        let pairs = self.pairs(seen);
+    /// Returns the case under the mistake, or `None` if the mistake is not made or removes the
+    /// case's Redis.
+    fn case_under_mistake(&self, prepared: &PreparedMistake, case: &Case) -> Option<Case> {
+        let changed = prepared.changed.as_ref().ok()?;
+        let redis = match case.redis {
+            Some(index) => Some(changed.counterpart(&self.set, index)?),
+            None => None,
+        };
+
+        let mutant = &prepared.mistake.mutant;
+        let scenario = Scenario {
+            name: format!("{}: {}", mutant.name, case.scenario.name),
+            ..case.scenario.as_ref().clone()
+        };
+        Some(Case { mutant: Some(mutant), redis, scenario: Arc::new(scenario), ..case.clone() })
+    }
+
+    /// Whether the mutant must not run, because it would be deployed on a cluster that others use.
+    fn may_expose_redis(&self, targeted: &Targeted) -> bool {
+        self.is_target_in_use && targeted.is_deployed
+    }
+
+    fn cases_of_guarantee(&self, feature: &str, id: &str) -> Vec<&Case> {
+        self.cases.iter().filter(|case| belongs_to(case, feature, id)).collect()
+    }
+
+    /// Returns each guarantee once, with its reactions to the mistakes.
+    fn guarantees_with_reactions(&self, results: &Seen) -> Vec<Challenged> {
+        let mutated = self.mutated_cases(results);
         let mut guarantees: Vec<Challenged> = Vec::new();
         for case in &self.cases {
-            if !guarantees
-                .iter()
-                .any(|known| known.feature == case.feature && known.id == case.guarantee)
-            {
-                guarantees.push(Challenged {
-                    system: case.subject.system.name.clone(),
-                    feature: case.feature.clone(),
-                    id: case.guarantee.clone(),
-                    promise: case.promise.clone(),
-                    mistakes: self.attempts(case, &pairs, seen),
-                    is_touched: self
-                        .cases_of(&case.feature, &case.guarantee)
-                        .into_iter()
-                        .all(targeted::checks_nothing),
-                    misses_lost_data: false,
-                });
+            if guarantees.iter().any(|known| belongs_to(case, &known.feature, &known.id)) {
+                continue;
             }
+
+            let cases = self.cases_of_guarantee(&case.feature, &case.guarantee);
+            guarantees.push(Challenged {
+                system: case.subject.system.name.clone(),
+                feature: case.feature.clone(),
+                id: case.guarantee.clone(),
+                promise: case.promise.clone(),
+                mistakes: self.reactions(&case.feature, &case.guarantee, &mutated, results),
+                is_touched: cases.into_iter().all(targeted::checks_nothing),
+                misses_lost_data: false,
+            });
         }
         guarantees
     }
 
-    /// How the guarantee of this case ends under each mistake that was tried on it.
-    fn attempts(&self, case: &Case, pairs: &[Pair<'_>], seen: &Seen) -> Vec<Attempt> {
-        let is_its_own =
-            |other: &&Case| other.feature == case.feature && other.guarantee == case.guarantee;
-        let is_whole = self.passing(seen).filter(is_its_own).count()
-            == self.cases.iter().filter(is_its_own).count();
+    /// Returns the reaction of one guarantee to each mistake that was tried on it.
+    fn reactions(
+        &self,
+        feature: &str,
+        id: &str,
+        mutated: &[MutatedCase<'_>],
+        results: &Seen,
+    ) -> Vec<Attempt> {
+        let passing_count =
+            self.passing_cases(results).filter(|case| belongs_to(case, feature, id)).count();
+        let can_run_all = passing_count == self.cases_of_guarantee(feature, id).len();
+
         let mut attempts = Vec::new();
         for mutant in self.mutant_names() {
-            let own = pairs
-                .iter()
-                .zip(&seen.second_round)
-                .filter(|(pair, _)| pair.mistake == mutant && is_its_own(&pair.original));
-            let reaction = match own
-                .map(|(pair, result)| reaction(&pair.changed, &pair.original.scenario.name, result))
-                .min()
-            {
+            let mut reactions = Vec::new();
+            for (case, result) in mutated.iter().zip(&results.second_round) {
+                if case.mutant_name == mutant && belongs_to(case.original, feature, id) {
+                    reactions.push(reaction(&case.changed, &case.original.scenario.name, result));
+                }
+            }
+
+            // The smallest reaction is the most significant.
+            let reaction = match reactions.into_iter().min() {
                 None => continue,
-                Some(Reaction::Holds) if !is_whole => Reaction::NotTested {
+                Some(Reaction::Holds) if !can_run_all => Reaction::NotTested {
                     reason: "this target cannot run all of its scenarios".into(),
                 },
                 Some(reaction) => reaction,
@@ -403,24 +374,96 @@ impl Challenge {
         attempts
     }
 
-    /// The case under the mistake; `None` if the mistake takes its Redis away.
-    fn under(&self, candidate: &Candidate, case: &Case) -> Option<Case> {
-        let changed = candidate.changed.as_ref().ok()?;
-        let mutant = &candidate.mistake.mutant;
-        let redis = match case.redis {
-            Some(index) => Some(changed.counterpart(&self.set, index)?),
-            None => None,
+    fn fate_of_general(
+        &self,
+        prepared: &PreparedMistake,
+        results: &Seen,
+        guarantees: &[Challenged],
+    ) -> MistakeFate {
+        // A mistake is harmless only if it is so for every Redis.
+        let harmless_reasons: Option<Vec<&str>> =
+            self.roles.redis.iter().map(prepared.mistake.harmless).collect();
+        let why_harmless = harmless_reasons.and_then(|reasons| reasons.first().copied());
+
+        let early_fate = self.early_fate(prepared, results);
+        let can_run_all = self.passing_cases(results).count() == self.cases.len();
+        match final_fate(prepared.mistake.mutant.name, early_fate, guarantees, why_harmless) {
+            MistakeFate::Survived if !can_run_all => MistakeFate::Undecided {
+                reason: "no scenario that this target can run notices it".into(),
+            },
+            fate => fate,
+        }
+    }
+
+    fn fate_of_targeted(&self, targeted: &Targeted, guarantees: &[Challenged]) -> MistakeFate {
+        let early_fate = if self.may_expose_redis(targeted) {
+            Some(MistakeFate::Undecided { reason: MAY_EXPOSE.into() })
+        } else {
+            None
         };
-        let scenario = Scenario {
-            name: format!("{}: {}", mutant.name, case.scenario.name),
-            ..case.scenario.as_ref().clone()
-        };
-        Some(Case { mutant: Some(mutant), redis, scenario: Arc::new(scenario), ..case.clone() })
+
+        // The check rejects the new value, so a scenario that passes has not seen that value.
+        let why_harmless = "the new value is overridden, or the step does not depend on it";
+        final_fate(targeted.mutant.name, early_fate, guarantees, Some(why_harmless))
+    }
+
+    fn mistake_result(&self, mutant: &Mutant, fate: MistakeFate) -> MistakeResult {
+        let system = self.subject().system.name.clone();
+        MistakeResult { system, mutant: mutant.name, change: mutant.what, fate }
+    }
+
+    /// Whether the guarantee held under a mistake that loses data, although it should have noticed.
+    fn should_have_noticed(
+        &self,
+        guarantee: &Challenged,
+        mistake: &Mistake,
+        fate: &MistakeFate,
+    ) -> bool {
+        let has_held = guarantee.mistakes.iter().any(|attempt| {
+            attempt.mutant == mistake.mutant.name && attempt.reaction == Reaction::Holds
+        });
+        if !mistake.loses_data || !has_held {
+            return false;
+        }
+
+        let mut cases = self.cases_of_guarantee(&guarantee.feature, &guarantee.id).into_iter();
+        match fate {
+            MistakeFate::Survived => {
+                cases.any(|case| targeted::checks_data(case) || targeted::checks_recovery(case))
+            }
+            // A check of recovery may leave the data to the guarantee that noticed the mistake.
+            MistakeFate::Killed { .. } => cases.any(targeted::checks_data),
+            _ => false,
+        }
+    }
+
+    /// Whether the guarantee checks that writes are kept, but no general mistake has violated it.
+    fn has_unproven_data_check(&self, guarantee: &Challenged) -> bool {
+        let is_violated_by_general_mistake = guarantee
+            .mistakes
+            .iter()
+            .filter(|attempt| matches!(attempt.reaction, Reaction::Violated { .. }))
+            .any(|attempt| !Targeted::may_be_called(attempt.mutant));
+        if is_violated_by_general_mistake {
+            return false;
+        }
+
+        let cases = self.cases_of_guarantee(&guarantee.feature, &guarantee.id);
+        cases.into_iter().any(targeted::checks_data)
     }
 }
 
-/// The manifests with the mistake, or why it is not made.
-fn make(
+/// Whether the case tests the guarantee with this id in this feature.
+fn belongs_to(case: &Case, feature: &str, id: &str) -> bool {
+    case.feature == feature && case.guarantee == id
+}
+
+fn build_step(keyword: &str, step_type: StepType, text: String) -> Step {
+    Step::builder().keyword(keyword.into()).ty(step_type).value(text).build()
+}
+
+/// Returns the manifests with the mistake, or its fate if it cannot or must not be made.
+fn apply_mistake(
     mistake: &Mistake,
     set: &ManifestSet,
     is_target_in_use: bool,
@@ -434,6 +477,7 @@ fn make(
     Ok(changed)
 }
 
+/// Whether the case can still notice a mistake that has this fate after the first round.
 fn can_notice(case: &Case, early_fate: Option<&MistakeFate>) -> bool {
     match early_fate {
         None => true,
@@ -443,26 +487,27 @@ fn can_notice(case: &Case, early_fate: Option<&MistakeFate>) -> bool {
     }
 }
 
-/// The index of one Redis of each deployment, the master if the manifests name it.
-fn one_of_each_group(roles: &Roles) -> Vec<usize> {
-    let mut all: Vec<usize> = (0..roles.redis.len())
+/// Returns the index of one Redis of each deployment: the master, if the manifests name it.
+fn one_redis_per_deployment(roles: &Roles) -> Vec<usize> {
+    let mut masters_first: Vec<usize> = (0..roles.redis.len())
         .filter(|index| roles.redis[*index].server.replicas != Some(0))
         .collect();
-    all.sort_by_key(|index| roles.redis[*index].replicates);
-    let (mut chosen, mut covered) = (Vec::new(), Vec::new());
-    for index in all {
-        if !covered.contains(&&roles.redis[index].server.id) {
-            covered.extend(
-                peers(roles, &roles.redis[index]).into_iter().map(|(server, _)| &server.id),
-            );
+    masters_first.sort_by_key(|index| roles.redis[*index].replicates);
+
+    let mut chosen = Vec::new();
+    let mut covered_servers = Vec::new();
+    for index in masters_first {
+        let redis = &roles.redis[index];
+        if !covered_servers.contains(&&redis.server.id) {
+            covered_servers.extend(peers(roles, redis).into_iter().map(|(server, _)| &server.id));
             chosen.push(index);
         }
     }
     chosen
 }
 
-impl Start {
-    fn of(case: &Case, result: &ScenarioResult) -> Self {
+impl StartOutcome {
+    fn from_result(case: &Case, result: &ScenarioResult) -> Self {
         match reaction(case, &case.scenario.name, result) {
             Reaction::Holds => Self::WithTheSettings,
             Reaction::Violated { .. } => Self::WithOtherSettings,
@@ -472,57 +517,70 @@ impl Start {
     }
 }
 
-/// The fate that the starts decide. If they show nothing, the scenarios run.
-fn fate_of_start(comparisons: &[Comparison], seen: &[Start]) -> Option<MistakeFate> {
-    let new_failure =
-        |comparison: &Comparison| match (&seen[comparison.before], &seen[comparison.after]) {
-            (Start::WithTheSettings | Start::WithOtherSettings, Start::Fails(reason)) => {
-                Some(reason)
-            }
+impl StartComparison {
+    /// Returns the reason of the failure, if Redis starts without the mistake but not with it.
+    fn new_failure<'s>(&self, starts: &'s [StartOutcome]) -> Option<&'s str> {
+        match (&starts[self.before], &starts[self.after]) {
+            (
+                StartOutcome::WithTheSettings | StartOutcome::WithOtherSettings,
+                StartOutcome::Fails(reason),
+            ) => Some(reason.as_str()),
             _ => None,
-        };
-    let failures: Option<Vec<&String>> = comparisons.iter().map(new_failure).collect();
-    if let Some([reason, ..]) = failures.as_deref() {
-        return Some(MistakeFate::Stillborn {
-            reason: format!("it keeps Redis from starting ({reason})"),
-        });
+        }
     }
-    let why_unchanged =
-        |comparison: &Comparison| match (&seen[comparison.before], &seen[comparison.after]) {
-            (Start::WithTheSettings, _) => Some("the running Redis has these settings already"),
-            (_, Start::WithOtherSettings) => {
+
+    /// Returns the reason why the mistake does not change the running Redis, if it does not.
+    fn why_no_effect(&self, starts: &[StartOutcome]) -> Option<&'static str> {
+        match (&starts[self.before], &starts[self.after]) {
+            (StartOutcome::WithTheSettings, _) => {
+                Some("the running Redis has these settings already")
+            }
+            (_, StartOutcome::WithOtherSettings) => {
                 Some("the start of Redis ignores or overrides the options")
             }
             _ => None,
-        };
-    let reasons: Option<Vec<&str>> = comparisons
-        .iter()
-        .filter(|comparison| comparison.has_settings)
-        .map(why_unchanged)
-        .collect();
-    Some(MistakeFate::NoEffect { reason: (*reasons?.first()?).to_owned() })
+        }
+    }
 }
 
-/// `scenario` is the name that the feature has for the case.
-fn reaction(case: &Case, scenario: &str, result: &ScenarioResult) -> Reaction {
+/// Returns the fate of a mistake that stops every Redis, or that changes none. Otherwise returns
+/// `None`, and the scenarios must decide.
+fn fate_from_starts(
+    comparisons: &[StartComparison],
+    starts: &[StartOutcome],
+) -> Option<MistakeFate> {
+    let failures: Option<Vec<&str>> =
+        comparisons.iter().map(|comparison| comparison.new_failure(starts)).collect();
+    if let Some([reason, ..]) = failures.as_deref() {
+        let reason = format!("it keeps Redis from starting ({reason})");
+        return Some(MistakeFate::Stillborn { reason });
+    }
+
+    let reasons: Vec<&str> = comparisons
+        .iter()
+        .filter(|comparison| comparison.has_settings)
+        .map(|comparison| comparison.why_no_effect(starts))
+        .collect::<Option<_>>()?;
+    let reason = *reasons.first()?;
+    Some(MistakeFate::NoEffect { reason: reason.to_owned() })
+}
+
+/// Classifies the result of a case under a mistake. `scenario_name` is the name in the feature
+/// file, without the name of the mistake.
+fn reaction(case: &Case, scenario_name: &str, result: &ScenarioResult) -> Reaction {
     let (step, message) = step_and_message(&result.outcome);
-    let reason = result
-        .cause
-        .as_ref()
-        .map_or(message, |cause| &cause.text)
-        .lines()
-        .next()
-        .unwrap_or_default()
-        .to_owned();
+    let full_reason = result.cause.as_ref().map_or(message, |cause| &cause.text);
+    let reason = full_reason.lines().next().unwrap_or_default().to_owned();
     let is_precondition =
-        ended_in_precondition(case, result) || last_step(case, result).is_some_and(is_base);
+        ended_in_precondition(case, result) || ended_on_unchanged_manifests(case, result);
+
     match &result.outcome {
         Outcome::Passed => Reaction::Holds,
         Outcome::Failed { .. } if is_precondition || result.is_blocked() => {
             Reaction::Blocked { reason }
         }
         Outcome::Failed { .. } => Reaction::Violated {
-            scenario: scenario.into(),
+            scenario: scenario_name.into(),
             step: step.into(),
             message: message.into(),
         },
@@ -533,44 +591,59 @@ fn reaction(case: &Case, scenario: &str, result: &ScenarioResult) -> Reaction {
     }
 }
 
-fn fate(
+/// The reaction of one guarantee to a mistake. The smallest is the most significant.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GuaranteeReaction<'g> {
+    reaction: &'g Reaction,
+    id: &'g str,
+}
+
+/// Returns the fate of a mutant, given how the guarantees reacted to it. If they hold, a reason in
+/// `why_harmless` means that the mutant had no effect, and not that it survived.
+fn final_fate(
     mutant: &str,
     early_fate: Option<MistakeFate>,
     guarantees: &[Challenged],
     why_harmless: Option<&str>,
 ) -> MistakeFate {
-    let mut reactions: Vec<(&Reaction, &str)> = Vec::new();
+    let mut reactions = Vec::new();
+    let mut violated = Vec::new();
+    let mut blocked = Vec::new();
     for guarantee in guarantees {
-        let own = guarantee.mistakes.iter().filter(|attempt| attempt.mutant == mutant);
-        reactions.extend(own.map(|attempt| (&attempt.reaction, guarantee.id.as_str())));
-    }
-    let ids = |wanted: fn(&Reaction) -> bool| -> Vec<String> {
-        reactions
-            .iter()
-            .filter(|(reaction, _)| wanted(reaction))
-            .map(|(_, id)| (*id).to_owned())
-            .collect()
-    };
-    match (reactions.iter().min(), early_fate) {
-        (Some((Reaction::Violated { .. }, _)), _) => MistakeFate::Killed {
-            guarantees: ids(|reaction| matches!(reaction, Reaction::Violated { .. })),
-        },
-        (_, Some(fate)) => fate,
-        (Some((Reaction::Broken { reason }, id)), _) => {
-            MistakeFate::Broken { reason: format!("{id}: {reason}") }
+        for attempt in guarantee.mistakes.iter().filter(|attempt| attempt.mutant == mutant) {
+            match attempt.reaction {
+                Reaction::Violated { .. } => violated.push(guarantee.id.clone()),
+                Reaction::Blocked { .. } => blocked.push(guarantee.id.as_str()),
+                _ => {}
+            }
+            reactions.push(GuaranteeReaction { reaction: &attempt.reaction, id: &guarantee.id });
         }
-        (Some((Reaction::Blocked { reason }, _)), _) => {
-            let blocked = ids(|reaction| matches!(reaction, Reaction::Blocked { .. })).join(", ");
+    }
+
+    // Only a violation overrides the early fate.
+    if violated.is_empty()
+        && let Some(fate) = early_fate
+    {
+        return fate;
+    }
+
+    let Some(GuaranteeReaction { reaction, id }) = reactions.into_iter().min() else {
+        return MistakeFate::Undecided { reason: "no scenario can run".into() };
+    };
+    match reaction {
+        Reaction::Violated { .. } => MistakeFate::Killed { guarantees: violated },
+        Reaction::Broken { reason } => MistakeFate::Broken { reason: format!("{id}: {reason}") },
+        Reaction::Blocked { reason } => {
+            let blocked = blocked.join(", ");
             MistakeFate::Stillborn { reason: format!("it only blocks {blocked} ({reason})") }
         }
-        (Some((Reaction::Holds, _)), _) => match why_harmless {
+        Reaction::Holds => match why_harmless {
             Some(reason) => MistakeFate::NoEffect { reason: reason.to_owned() },
             None => MistakeFate::Survived,
         },
-        (Some((Reaction::NotTested { reason }, id)), _) => {
+        Reaction::NotTested { reason } => {
             MistakeFate::Undecided { reason: format!("{id}: {reason}") }
         }
-        (None, _) => MistakeFate::Undecided { reason: "no scenario can run".into() },
     }
 }
 

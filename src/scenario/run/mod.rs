@@ -1,8 +1,12 @@
 //! Runs cases: a scenario of a system, perhaps under a mutant, each in a world of its own; it
 //! judges only whether a mutant was noticed.
 //!
-//! Cucumber gives the phrases and their functions; the loop is ours, since a case is more than a
-//! scenario (`docs/decisions/0003-own-executor.md`).
+//! A mutant is a deliberate mistake in the manifests, and a world is the state that the steps of
+//! one scenario share. Cases run concurrently, in rounds: a case that must be retried runs again in
+//! a later round.
+//!
+//! Cucumber matches the steps to their functions. The loop that runs them is our own, because a
+//! case is more than a scenario (`docs/decisions/0003-own-executor.md`).
 
 mod answer;
 mod attempt;
@@ -60,145 +64,178 @@ use tokio::sync::{mpsc::UnboundedSender, watch};
 use tokio_util::sync::CancellationToken;
 pub use trial::{NOTHING_TO_CHANGE, Trial};
 
-/// The shortest time between two reports of what clients wrote.
-const OFTEN: Duration = Duration::from_millis(100);
+/// The shortest time between two progress reports about the clients' writes.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Takes the index of a case and its result.
+/// A callback that takes the index of a case and its result.
 pub(crate) type OnResult<'a> = &'a mut dyn FnMut(usize, &ScenarioResult);
 
-/// Gives the user's limits for a system and the name of a Redis.
+/// A function that returns the user's limits, given the names of a system and of a Redis.
 pub(crate) type LimitsOf<'a> = &'a dyn Fn(&str, &str) -> Limits;
 
-/// What the cases that run together have in common.
+/// The settings and environments that the cases of one round share.
 struct Round<'a> {
     places: Arc<Places>,
     limits: LimitsOf<'a>,
-    /// Whether they compete for the machine, which makes their times longer.
+    /// The limit for the total weight of the running cases.
+    max_jobs: usize,
+    /// The limit for the number of running cases, which comes from the limit on open files.
+    max_running: usize,
+    /// Whether the cases compete for the machine, which makes their measured times longer.
     is_crowded: bool,
 }
 
-/// How cases are run.
+/// Runs cases, and holds the settings for doing so.
 pub struct Runner {
-    /// Where.
+    /// Provides the environments in which the cases run.
     pub provider: Arc<dyn Provider>,
-    /// Another scenario begins while the others have fewer pods with Redis or Sentinels.
+    /// Another scenario starts only while the running ones have fewer Redis and Sentinel pods than
+    /// this.
     pub jobs: usize,
-    /// Where evidence goes, and the run's clock.
+    /// Stores the evidence, and holds the clock of the run.
     pub store: Store,
-    /// What stays up afterwards.
+    /// Decides which deployments stay up after their scenario.
     pub keeping: Keeping,
     /// Receives the progress events.
     pub events: UnboundedSender<Event>,
     /// Ends the run early.
     pub cancel: CancellationToken,
-    /// How long everything goes on undisturbed before something is broken, for those who watch.
+    /// The pause before each fault, so that viewers of a demo see the healthy deployment.
     pub calm: Duration,
 }
 
 impl Runner {
-    /// Runs all cases, those first that keep others waiting, and gives their results in the order
-    /// of the cases. `finished` gets each result as it comes.
+    /// Runs all cases, and returns their results in the order of the cases. Cases that would keep
+    /// others waiting start first. `on_result` is called as each case ends.
     ///
     /// Must be polled on one thread (a `LocalSet` or `block_on`): steps are not `Send`.
     pub(crate) async fn run_reporting(
         &self,
         cases: &[Case],
         limits: LimitsOf<'_>,
-        finished: OnResult<'_>,
+        on_result: OnResult<'_>,
     ) -> Vec<ScenarioResult> {
-        let mut results = Vec::with_capacity(cases.len());
-        let mut open: Vec<Attempt> = (0..cases.len()).map(Attempt::first).collect();
-        while !open.is_empty() {
-            let attempts = Attempt::take_round(&mut open);
-            cases.iter().for_each(|case| case.subject.starts.adopt_repairs());
-            for (result, attempt) in
-                self.round(cases, &attempts, limits, finished).await.into_iter().zip(attempts)
-            {
+        let mut finished = Vec::with_capacity(cases.len());
+        let mut pending: Vec<Attempt> = (0..cases.len()).map(Attempt::first).collect();
+        while !pending.is_empty() {
+            let attempts = Attempt::take_round(&mut pending);
+            for case in cases {
+                case.subject.starts.adopt_repairs();
+            }
+
+            let round_results = self.run_round(cases, &attempts, limits, on_result).await;
+            for (result, attempt) in round_results.into_iter().zip(attempts) {
                 match result {
-                    Ok(result) => results.push((attempt.index, result)),
-                    Err(next) => open.push(next),
+                    Ok(result) => finished.push((attempt.index, result)),
+                    Err(next_attempt) => pending.push(next_attempt),
                 }
             }
         }
-        results.sort_by_key(|(index, _)| *index);
+
+        finished.sort_by_key(|(index, _)| *index);
         let mut results: Vec<ScenarioResult> =
-            results.into_iter().map(|(_, result)| result).collect();
+            finished.into_iter().map(|(_, result)| result).collect();
+
         blocking::mark(cases, &mut results);
-        cases
-            .iter()
-            .zip(&mut results)
-            .for_each(|(case, result)| answer::withdraw_if_blocked(case, result));
+        for (case, result) in cases.iter().zip(&mut results) {
+            answer::withdraw_if_blocked(case, result);
+        }
         results
     }
 
-    /// Runs these attempts. Each gives a result, or the attempt for the next round.
-    async fn round(
+    /// Runs one round. For each attempt, returns its result, or `Err` with the attempt to make in a
+    /// later round.
+    async fn run_round(
+        &self,
+        all_cases: &[Case],
+        attempts: &[Attempt],
+        limits: LimitsOf<'_>,
+        on_result: OnResult<'_>,
+    ) -> Vec<Result<ScenarioResult, Attempt>> {
+        let cases: Vec<Case> =
+            attempts.iter().map(|attempt| all_cases[attempt.index].clone()).collect();
+
+        // Scenarios that only wait count as no job, but they hold open files too.
+        let max_running = open_files::jobs();
+        let allowed_jobs = attempts.iter().map(|attempt| attempt.jobs(self.jobs)).max();
+        let max_jobs = allowed_jobs.unwrap_or(1).min(max_running);
+        let round = Round {
+            places: Arc::new(Places::of(Arc::clone(&self.provider), &cases)),
+            limits,
+            max_jobs,
+            max_running,
+            is_crowded: max_jobs > 1 && cases.len() > 1,
+        };
+
+        let results = self.run_concurrently(&cases, attempts, &round, on_result).await;
+
+        let mut complete_results = Vec::with_capacity(cases.len());
+        for (result, case) in results.into_iter().zip(&cases) {
+            let result = match result {
+                Some(result) => result,
+                None => Ok(self.skip_after_interruption(case, &round.places).await),
+            };
+            complete_results.push(result);
+        }
+        complete_results
+    }
+
+    /// Runs as many cases at once as the limits and the load allow. `cases` and `attempts` have the
+    /// same order. A result is `None` if the run was interrupted before its case started.
+    async fn run_concurrently(
         &self,
         cases: &[Case],
         attempts: &[Attempt],
-        limits: LimitsOf<'_>,
-        finished: OnResult<'_>,
-    ) -> Vec<Result<ScenarioResult, Attempt>> {
-        let cases: &[Case] =
-            &attempts.iter().map(|attempt| cases[attempt.index].clone()).collect::<Vec<_>>();
-        // Scenarios that only wait count for no job, but they hold files too.
-        let most_running = open_files::jobs();
-        let jobs = attempts
-            .iter()
-            .map(|attempt| attempt.jobs(self.jobs))
-            .max()
-            .unwrap_or(1)
-            .min(most_running);
-        let places = Arc::new(Places::of(Arc::clone(&self.provider), cases));
-        let round = &Round { places, limits, is_crowded: jobs > 1 && cases.len() > 1 };
+        round: &Round<'_>,
+        on_result: OnResult<'_>,
+    ) -> Vec<Option<Result<ScenarioResult, Attempt>>> {
         let mut waiting = VecDeque::from(order_on(cases, self.provider.can_remove_nodes()).await);
         let mut running = FuturesUnordered::new();
+        let mut running_weight = 0;
         let mut results = vec![None; cases.len()];
-        let mut weight = 0;
-        let mut throttle = Throttle::up_to(jobs);
+        let mut throttle = Throttle::up_to(round.max_jobs);
+
         loop {
+            // Start cases while there is room.
             throttle.update();
-            while weight < throttle.jobs
-                && running.len() < most_running
-                && !self.cancel.is_cancelled()
-                && let Some((index, own)) = waiting.pop_front()
-            {
-                // Who wants one at a time gets one at a time, whatever it takes.
-                let own = if jobs == 1 { 1 } else { own };
-                weight += own;
+            while running_weight < throttle.jobs && running.len() < round.max_running {
+                if self.cancel.is_cancelled() {
+                    break;
+                }
+                let Some((index, weight)) = waiting.pop_front() else { break };
+
+                // One job means one case at a time, whatever its weight.
+                let weight = if round.max_jobs == 1 { 1 } else { weight };
+                running_weight += weight;
                 running.push(async move {
-                    (index, own, self.case(&attempts[index], &cases[index], round).await)
+                    let result = self.case(&attempts[index], &cases[index], round).await;
+                    (index, weight, result)
                 });
             }
+
+            // Wait until a case ends, or until the throttle is due for an update.
             let ended = tokio::select! {
                 ended = running.next() => ended,
                 () = pause(load::PERIOD), if !waiting.is_empty() => continue,
             };
-            let Some((index, own, result)) = ended else { break };
-            weight -= own;
+            let Some((index, weight, result)) = ended else { break };
+
+            running_weight -= weight;
             if let Ok(result) = &result {
-                finished(attempts[index].index, result);
+                on_result(attempts[index].index, result);
             }
             results[index] = Some(result);
         }
-        let mut all = Vec::with_capacity(cases.len());
-        for (result, case) in results.into_iter().zip(cases) {
-            all.push(match result {
-                Some(result) => result,
-                None => {
-                    let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
-                    Ok(self.result(
-                        case,
-                        left_alone(&round.places, case, outcome).await,
-                        Instant::now(),
-                    ))
-                }
-            });
-        }
-        all
+        results
     }
 
-    /// A result that has only its outcome so far.
+    async fn skip_after_interruption(&self, case: &Case, places: &Places) -> ScenarioResult {
+        give_back_unused(places, case).await;
+        let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
+        self.result(case, outcome, Instant::now())
+    }
+
+    /// Creates the result of a case, with only its outcome and its times filled in.
     fn result(&self, case: &Case, outcome: Outcome, began: Instant) -> ScenarioResult {
         ScenarioResult {
             system: case.subject.system.name.clone(),
@@ -231,10 +268,10 @@ impl Runner {
         }
     }
 
-    /// Passes on what a step waits for; whatever the words of a wait quote, no secret of theirs is
-    /// shown.
+    /// Returns a callback that reports what a step is waiting for, with secrets redacted.
     fn waits_of(&self, index: usize) -> impl Fn(Option<Waiting>) + Send + Sync + use<> {
-        let (events, redactor) = (self.events.clone(), self.store.redactor().clone());
+        let events = self.events.clone();
+        let redactor = self.store.redactor().clone();
         move |waiting| {
             let waiting =
                 waiting.map(|waiting| Waiting { what: redactor.text(&waiting.what), ..waiting });
@@ -242,27 +279,32 @@ impl Runner {
         }
     }
 
-    /// Reports the progress of clients that were writing before the step; never returns.
+    /// Reports the progress of the clients that were already writing before the step, if any. Never
+    /// returns, so that it can run beside the step in a `select!`.
     async fn follow(&self, index: usize, clients: Option<watch::Receiver<Progress>>) -> Infallible {
-        let (mut sent, mut go_on) = (None::<Instant>, true);
-        if let Some(mut clients) = clients {
-            while go_on {
-                go_on = clients.changed().await.is_ok();
-                // The first and the last news come at once.
-                if !go_on || sent.is_none_or(|sent| sent.elapsed() >= OFTEN) {
-                    sent = Some(Instant::now());
-                    let Progress { acknowledged, refused, unknown, ended } =
-                        *clients.borrow_and_update();
-                    self.emit(Event::ClientsWrote {
-                        index,
-                        acknowledged,
-                        failed: refused + unknown,
-                        ended,
-                    });
-                }
-            }
+        if let Some(clients) = clients {
+            self.report_writes(index, clients).await;
         }
         std::future::pending().await
+    }
+
+    /// Reports the clients' progress until its sender is dropped.
+    async fn report_writes(&self, index: usize, mut clients: watch::Receiver<Progress>) {
+        let mut last_report: Option<Instant> = None;
+        let mut is_closed = false;
+        while !is_closed {
+            is_closed = clients.changed().await.is_err();
+
+            // The first and the last update are always reported.
+            let is_due = last_report.is_none_or(|time| time.elapsed() >= PROGRESS_INTERVAL);
+            if is_due || is_closed {
+                last_report = Some(Instant::now());
+                let Progress { acknowledged, refused, unknown, ended } =
+                    *clients.borrow_and_update();
+                let failed = refused + unknown;
+                self.emit(Event::ClientsWrote { index, acknowledged, failed, ended });
+            }
+        }
     }
 
     fn emit(&self, event: Event) {
@@ -270,12 +312,7 @@ impl Runner {
     }
 }
 
-/// The outcome of a case that was not begun, and whose place others may be using.
-async fn left_alone(places: &Places, case: &Case, outcome: Outcome) -> Outcome {
-    give_back_unused(places, case).await;
-    outcome
-}
-
+/// Releases the environment of a case that never started. Other cases may still be using it.
 async fn give_back_unused(places: &Places, case: &Case) {
     if let Err(error) = places.give_back(case, None).await {
         tracing::warn!(%error, scenario = case.slug(), "a place stays up");
@@ -283,7 +320,7 @@ async fn give_back_unused(places: &Places, case: &Case) {
 }
 
 fn emit(events: &UnboundedSender<Event>, event: Event) {
-    // The listener ends before us only when its output is gone, which ends the run by other means.
+    // The listener stops early only if its output is closed, and that ends the run by other means.
     if events.send(event).is_err() {
         tracing::debug!("nobody listens to events any more");
     }

@@ -1,9 +1,10 @@
-//! Adds to the verdict of a system what none of its scenarios reports: the findings of `check`, and
-//! crashes behind another fault.
+//! Adds the findings that no scenario reports to the verdict of a system.
+//!
+//! These are the findings of `check`, and the crashes that another fault has hidden.
 
 use crate::{
     base::redact::Redactor,
-    manifest::{Index, Object, Roles, compose::Names},
+    manifest::{Index, ManifestSet, Object, Roles, compose::Names},
     report::evidence::{Excerpts, redact_finding},
     rules,
     scenario::case::Subject,
@@ -13,65 +14,37 @@ use crate::{
     },
 };
 
-/// An error of `check` fails the run only if that `is_whole`: the exit code of a narrower run is
-/// about the scenarios that were chosen.
+/// Adds the subject's findings that none of its scenarios reports to the verdict.
+///
+/// `is_whole_run` is false if only some scenarios were selected. The errors of `check` then become
+/// warnings, because the exit code of such a run is about the selected scenarios.
 pub(crate) async fn add_other_findings(
     verdict: &mut Verdict,
     subject: &Subject,
     redactor: &Redactor,
-    is_whole: bool,
+    is_whole_run: bool,
 ) {
     let Ok(set) = subject.manifests().await else { return };
     let system = &subject.system.name;
     let scenarios: Vec<&ScenarioResult> =
         verdict.scenarios.iter().filter(|scenario| scenario.system == *system).collect();
+
     let mut known: Vec<Finding> =
         scenarios.iter().flat_map(|scenario| scenario.findings()).collect();
-    let mut others = Vec::new();
-    for (error, cause) in subject.starts.errors() {
-        let cause = cause.map(|cause| redactor.text(&cause.text));
-        let is_a_cause = scenarios
-            .iter()
-            .filter_map(|scenario| scenario.cause.as_ref())
-            .any(|its| Some(&its.text) == cause.as_ref());
-        if !is_a_cause
-            && !known.iter().any(|other| other.has_cause_of(&error) && other.place == error.place)
-        {
-            known.push(error.clone());
-            others.push(error);
-        }
-    }
+    let start_errors = unreported_start_errors(subject, &scenarios, &known, redactor);
+    known.extend(start_errors.iter().cloned());
 
-    let (index, roles, applications) =
-        (Index::of(&set), Roles::of(&set), subject.applications().await);
-    set.teach_secrets(redactor);
-    applications.teach_secrets(redactor);
-    let is_of_guarantee =
-        |finding: &Finding| scenarios.iter().any(|scenario| scenario.guarantee == finding.id);
-    for mut finding in not_yet_reported(subject.predictions().await, &known, is_of_guarantee) {
-        let redis = rules::concerned(&roles, &finding).next();
-        if let Some((releases, redis)) =
-            subject.releases().filter(|releases| !releases.is_empty()).zip(redis)
-        {
-            let usage = subject.config.usage(&applications, redis);
-            let facts = rules::Facts::new(&index, &roles, redis, &usage);
-            let of_values =
-                Box::pin(rules::advise_values(&facts, releases, &mut finding, redactor)).await;
-            finding.move_to(of_values);
-        }
-        let acceptance = finding
-            .files(&subject.system.manifests)
-            .find_map(|file| subject.config.acceptance(&finding.id, file));
-        finding.accepted = acceptance.map(|acceptance| acceptance.reason.clone());
-        if finding.accepted.is_some() || !is_whole {
+    let mut predictions = unreported_predictions(subject, &set, &scenarios, &known, redactor).await;
+    for finding in &mut predictions {
+        finding.accepted = reason_for_acceptance(subject, finding);
+        if finding.accepted.is_some() || !is_whole_run {
             finding.severity = Severity::Warning;
         }
-        others.push(finding);
     }
 
-    let (mut excerpts, of_compose) =
-        (Excerpts::default(), set.objects.iter().any(Object::is_of_compose));
-    for mut finding in others {
+    let mut excerpts = Excerpts::default();
+    let of_compose = set.objects.iter().any(Object::is_of_compose);
+    for mut finding in start_errors.into_iter().chain(predictions) {
         redact_finding(redactor, &mut excerpts, &mut finding);
         let excerpt = finding.excerpt.clone();
         verdict.other_findings.push(Reported {
@@ -82,32 +55,112 @@ pub(crate) async fn add_other_findings(
     }
 }
 
-/// The predictions whose cause is not known. A guarantee's own finding has the cause of the only
-/// prediction for its line.
+/// Returns the errors from starting the manifests that are neither the cause of a scenario's result
+/// nor among the `known` findings. Each is returned once.
+fn unreported_start_errors(
+    subject: &Subject,
+    scenarios: &[&ScenarioResult],
+    known: &[Finding],
+    redactor: &Redactor,
+) -> Vec<Finding> {
+    let mut unreported: Vec<Finding> = Vec::new();
+    for (error, cause) in subject.starts.errors() {
+        let cause_text = cause.map(|cause| redactor.text(&cause.text));
+        let is_cause_of_scenario = scenarios
+            .iter()
+            .filter_map(|scenario| scenario.cause.as_ref())
+            .any(|scenario_cause| Some(&scenario_cause.text) == cause_text.as_ref());
+        if is_cause_of_scenario {
+            continue;
+        }
+
+        let is_known = known
+            .iter()
+            .chain(&unreported)
+            .any(|other| other.has_cause_of(&error) && other.place == error.place);
+        if !is_known {
+            unreported.push(error);
+        }
+    }
+    unreported
+}
+
+/// Returns the findings of `check` that the run has not reported. If the manifests come from Helm
+/// releases, the findings point at the chart values.
+async fn unreported_predictions(
+    subject: &Subject,
+    set: &ManifestSet,
+    scenarios: &[&ScenarioResult],
+    known: &[Finding],
+    redactor: &Redactor,
+) -> Vec<Finding> {
+    let index = Index::of(set);
+    let roles = Roles::of(set);
+    let applications = subject.applications().await;
+    set.teach_secrets(redactor);
+    applications.teach_secrets(redactor);
+
+    let is_of_guarantee =
+        |finding: &Finding| scenarios.iter().any(|scenario| scenario.guarantee == finding.id);
+    let mut findings = not_yet_reported(subject.predictions().await, known, is_of_guarantee);
+
+    for finding in &mut findings {
+        let redis = rules::concerned(&roles, finding).next();
+        if let Some(redis) = redis
+            && let Some(releases) = subject.releases()
+            && !releases.is_empty()
+        {
+            let usage = subject.config.usage(&applications, redis);
+            let facts = rules::Facts::new(&index, &roles, redis, &usage);
+            let values_place =
+                Box::pin(rules::advise_values(&facts, releases, finding, redactor)).await;
+            finding.move_to(values_place);
+        }
+    }
+    findings
+}
+
+/// Returns the reason for which the config file accepts the finding, if it does.
+fn reason_for_acceptance(subject: &Subject, finding: &Finding) -> Option<String> {
+    let acceptance = finding
+        .files(&subject.system.manifests)
+        .find_map(|file| subject.config.acceptance(&finding.id, file))?;
+    Some(acceptance.reason.clone())
+}
+
+/// Returns the predictions whose cause is not among the `known` findings.
+///
+/// `is_of_guarantee` says whether a finding comes from a guarantee rather than from a rule. Such a
+/// finding covers a prediction on the same line, if that is the only prediction there.
 fn not_yet_reported(
     predictions: &[Finding],
     known: &[Finding],
     is_of_guarantee: impl Fn(&Finding) -> bool,
 ) -> Vec<Finding> {
-    let is_known = |predicted: &Finding| {
-        let is_alone = predicted.place.is_some()
+    let mut unreported = Vec::new();
+    for predicted in predictions {
+        // The scenarios have tested what the files leave open. But no scenario enforces the policy
+        // of a network plugin.
+        let was_tested =
+            predicted.severity == Severity::Untested && !rules::is_about_connection(predicted);
+        if was_tested {
+            continue;
+        }
+
+        let is_alone_on_line = predicted.place.is_some()
             && predictions.iter().filter(|other| other.place == predicted.place).count() == 1;
-        let mut as_severe = known.iter().filter(|other| other.severity >= predicted.severity);
-        as_severe.any(|other| {
-            other.has_cause_of(predicted)
-                || is_alone && is_of_guarantee(other) && other.place == predicted.place
-        })
-    };
-    // What the files leave open, the scenarios have tried. But none enforces the policy of a
-    // network plugin.
-    let was_tried = |predicted: &Finding| {
-        predicted.severity == Severity::Untested && !rules::is_about_connection(predicted)
-    };
-    predictions
-        .iter()
-        .filter(|predicted| !was_tried(predicted) && !is_known(predicted))
-        .cloned()
-        .collect()
+        let covers_line = |other: &Finding| {
+            is_alone_on_line && is_of_guarantee(other) && other.place == predicted.place
+        };
+        let is_known = known
+            .iter()
+            .filter(|other| other.severity >= predicted.severity)
+            .any(|other| other.has_cause_of(predicted) || covers_line(other));
+        if !is_known {
+            unreported.push(predicted.clone());
+        }
+    }
+    unreported
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
-//! Finds the guarantees of which only side checks could run. They are not tested, whatever those
-//! checks say.
+//! Finds the guarantees for which only side checks could run.
+//!
+//! A side check is a scenario that does less than the guarantee's main one, such as reading the
+//! manifests instead of killing Redis. If the target cannot run the main scenario, the guarantee
+//! counts as not tested, even if its side checks pass.
 
 use crate::{
     plan::spec::Property,
@@ -10,21 +13,22 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::collections::BTreeMap;
 
-/// The tag of a side check that its steps do not show as one.
+/// The tag for a side check that cannot be recognised by its steps.
 const SIDE_CHECK: &str = "side-check";
 
-/// How far a scenario goes. One that goes less far than another cannot replace it.
+/// How far a scenario goes. A scenario cannot replace one that goes further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Depth {
     /// It only reads the manifests.
     Reads,
-    /// It looks at a running deployment.
+    /// It inspects a running deployment.
     Runs,
     /// It has a `When` step.
     Acts,
 }
 
 impl Depth {
+    /// Returns the depth of the step that goes furthest.
     pub(super) fn of(case: &Case) -> Self {
         let depths = case.scenario.steps.with_roles().map(|(step, role)| match role {
             StepType::When => Self::Acts,
@@ -35,33 +39,56 @@ impl Depth {
     }
 }
 
-/// Marks each scenario that could not run and that no passed one replaces. Each result belongs to
-/// the case with the same index.
+/// Marks each scenario that the target could not run, unless a passed scenario of the same
+/// guarantee replaces it. Each result belongs to the case with the same index.
 pub(crate) fn mark_untried(cases: &[Case], results: &mut [ScenarioResult]) {
-    let key = |case: &Case| (case.subject.system.name.clone(), case.guarantee.clone());
-    let mut deepest = BTreeMap::<_, Option<Depth>>::new();
-    for (case, _) in
-        cases.iter().zip(results.iter()).filter(|(_, result)| result.outcome == Outcome::Passed)
-    {
-        let known = deepest.entry(key(case)).or_default();
-        *known = (*known).max((!case.is_tagged(SIDE_CHECK)).then(|| Depth::of(case)));
-    }
+    let passed_depths = deepest_passes(cases, results);
+
     for (case, result) in cases.iter().zip(results) {
-        let (Outcome::Unsupported { capability, .. }, Some(passed)) =
-            (&result.outcome, deepest.get(&key(case)))
-        else {
-            continue;
-        };
-        let needed = if case.is_tagged(VARIANT) || case.is_tagged(SIDE_CHECK) {
-            Depth::Reads
-        } else {
-            Depth::of(case)
-        };
+        let Outcome::Unsupported { capability, .. } = &result.outcome else { continue };
+        let Some(passed_depth) = passed_depths.get(&GuaranteeKey::new(case)) else { continue };
+
+        let is_optional = case.is_tagged(VARIANT) || case.is_tagged(SIDE_CHECK);
+        let needed_depth = if is_optional { Depth::Reads } else { Depth::of(case) };
+        let is_replaced = passed_depth.is_some_and(|depth| depth >= needed_depth);
         let lacks_exporter =
             case.is_tagged(METRICS) && matches!(capability, Capability::Program(_));
-        if *passed < Some(needed) || lacks_exporter {
+        if !is_replaced || lacks_exporter {
             result.gap = Some(Gap::OnlySideChecks);
         }
+    }
+}
+
+/// Returns the greatest depth of a passed scenario, for each guarantee that has one. The depth is
+/// `None` if all its passed scenarios are tagged as side checks.
+fn deepest_passes(
+    cases: &[Case],
+    results: &[ScenarioResult],
+) -> BTreeMap<GuaranteeKey, Option<Depth>> {
+    let mut depths: BTreeMap<GuaranteeKey, Option<Depth>> = BTreeMap::new();
+    for (case, result) in cases.iter().zip(results) {
+        if result.outcome != Outcome::Passed {
+            continue;
+        }
+
+        let deepest = depths.entry(GuaranteeKey::new(case)).or_default();
+        if !case.is_tagged(SIDE_CHECK) {
+            *deepest = (*deepest).max(Some(Depth::of(case)));
+        }
+    }
+    depths
+}
+
+/// Identifies a guarantee across systems.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GuaranteeKey {
+    system: String,
+    id: String,
+}
+
+impl GuaranteeKey {
+    fn new(case: &Case) -> Self {
+        Self { system: case.subject.system.name.clone(), id: case.guarantee.clone() }
     }
 }
 

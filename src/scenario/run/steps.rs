@@ -1,4 +1,6 @@
-//! Runs the steps of one scenario, until one fails.
+//! Runs the steps of one scenario in order, until one fails.
+//!
+//! Each step is announced in the progress display and in the timeline of the evidence.
 
 use super::{Runner, binding, end::End};
 use crate::{
@@ -18,22 +20,26 @@ use serde_json::json;
 use std::{ops::ControlFlow, time::Instant};
 
 impl Runner {
+    /// Runs the steps of the case, and returns how the scenario ended.
     pub(super) async fn steps(&self, case_index: usize, case: &Case, world: &mut World) -> End {
         let scenario = case.scenario.as_ref();
         if scenario.steps.is_empty() {
             return end_of_draft(scenario);
         }
+
         self.learn_secrets(scenario);
         let steps = match binding::bind(case) {
             Ok(steps) => steps,
             Err(outcome) => return End::new(outcome),
         };
+
         let mut end = End::new(Outcome::Passed);
         for (step_index, step) in steps.iter().enumerate() {
             self.announce(case_index, scenario, step_index, world).await;
             world.go_to(step_index);
+
             let began = Instant::now();
-            let Some(result) = self.call(case_index, step, world).await else {
+            let Some(result) = self.call_step(case_index, step, world).await else {
                 end.outcome = Outcome::Skipped {
                     reason: format!("interrupted while: {}", scenario.written(step_index)),
                 };
@@ -41,27 +47,23 @@ impl Runner {
             };
             end.record_step(scenario, step_index, began.elapsed());
             end.record_checks(saw::take(world));
-            if let Err(failure) = result
-                && fail_or_warn(
-                    scenario,
-                    step_index,
-                    explain(world, step, failure).await,
-                    world,
-                    &mut end,
-                )
-                .is_break()
-            {
-                break;
+
+            if let Err(failure) = result {
+                let failure = explain(world, step, failure).await;
+                if fail_or_warn(scenario, step_index, failure, world, &mut end).is_break() {
+                    break;
+                }
             }
         }
         end
     }
 
-    /// Whether a time is all that the scenario has missed. The steps after the late one run for
-    /// this, so that a repetition hides no loss.
+    /// Whether the scenario failed only because it exceeded a time limit.
+    ///
+    /// To find out, this runs the steps after the late one, so that a retry cannot hide a loss.
     pub(super) async fn is_only_late(
         &self,
-        index: usize,
+        case_index: usize,
         case: &Case,
         world: &mut World,
         end: &End,
@@ -69,15 +71,17 @@ impl Runner {
         if !end.is_due_to(Circumstance::Late) {
             return false;
         }
-        let (Ok(steps), Some(late)) = (binding::bind(case), end.last_step) else { return false };
-        for (number, step) in steps.iter().enumerate().skip(late + 1) {
-            self.announce(index, &case.scenario, number, world).await;
-            world.go_to(number);
-            match self.call(index, step, world).await {
+        let Ok(steps) = binding::bind(case) else { return false };
+        let Some(late_index) = end.last_step else { return false };
+
+        for (step_index, step) in steps.iter().enumerate().skip(late_index + 1) {
+            self.announce(case_index, &case.scenario, step_index, world).await;
+            world.go_to(step_index);
+            match self.call_step(case_index, step, world).await {
                 Some(Ok(())) => {}
                 Some(Err(failure)) if failure.is_due_to(Circumstance::Late) => {}
                 Some(Err(_)) | None => {
-                    world.go_to(late);
+                    world.go_to(late_index);
                     return false;
                 }
             }
@@ -85,15 +89,17 @@ impl Runner {
         true
     }
 
-    /// A step may hold a password.
+    /// Shows the text of each step to the redactor, because a step may contain a password.
     fn learn_secrets(&self, scenario: &Scenario) {
-        for line in (0..scenario.steps.len()).flat_map(|step_index| scenario.lines(step_index)) {
-            self.store.redactor().learn_from_output(line.step().as_bytes());
+        for step_index in 0..scenario.steps.len() {
+            for line in scenario.lines(step_index) {
+                self.store.redactor().learn_from_output(line.step().as_bytes());
+            }
         }
     }
 
-    /// Names the step in the progress and in the timeline. Before a fault, a demo shows the healthy
-    /// deployment for a moment.
+    /// Announces the step in the progress display and in the timeline. In a demo, pauses before a
+    /// fault to show the healthy deployment.
     async fn announce(
         &self,
         case_index: usize,
@@ -101,8 +107,11 @@ impl Runner {
         step_index: usize,
         world: &World,
     ) {
-        // This comes before the pause, which is no part of the previous step.
-        if !scenario.continues(step_index) && line_injects_fault(scenario, step_index) {
+        // A line that uses a definition expands to several steps, but is announced only once.
+        let starts_line = !scenario.continues(step_index);
+
+        // This comes before the pause, so that the pause does not count for the previous step.
+        if starts_line && line_injects_fault(scenario, step_index) {
             self.emit(Event::FaultAnnounced { index: case_index });
         }
         if !self.calm.is_zero() && Property::InjectsFault.is_of(&scenario.steps[step_index]) {
@@ -111,7 +120,8 @@ impl Runner {
                 never = self.follow(case_index, world.clients()) => match never {},
             }
         }
-        if !scenario.continues(step_index) {
+
+        if starts_line {
             let text = scenario.written(step_index);
             self.emit(Event::StepStarted {
                 index: case_index,
@@ -119,14 +129,21 @@ impl Runner {
             });
             world.evidence().timeline("step", json!({ "text": text }));
         }
+
+        // A step inside a definition has more than one line. The last is the step itself.
         if let [_, .., inner] = &scenario.lines(step_index)[..] {
             world.evidence().timeline("inner-step", json!({ "text": inner.step() }));
         }
     }
 
-    /// Calls the function of the step, and reports its waits and its clients meanwhile. `None` if
-    /// the run is interrupted.
-    async fn call(&self, case_index: usize, step: &BoundStep, world: &mut World) -> Option<Step> {
+    /// Calls the function of the step, and meanwhile reports its waits and the progress of the
+    /// clients. Returns `None` if the run is interrupted.
+    async fn call_step(
+        &self,
+        case_index: usize,
+        step: &BoundStep,
+        world: &mut World,
+    ) -> Option<Step> {
         let clients = world.clients();
         tokio::select! {
             result = watched(self.waits_of(case_index), step.call(world)) => Some(result),
@@ -136,33 +153,35 @@ impl Runner {
     }
 }
 
-/// Whether the line that begins with this step injects a fault. The line of a definition has
-/// several steps.
+/// Whether the line that begins with this step injects a fault. A line that uses a definition
+/// expands to several steps.
 fn line_injects_fault(scenario: &Scenario, first: usize) -> bool {
-    let mut of_line = (first..scenario.steps.len())
+    let mut steps_of_line = (first..scenario.steps.len())
         .take_while(|index| *index == first || scenario.continues(*index));
-    of_line.any(|index| Property::InjectsFault.is_of(&scenario.steps[index]))
+    steps_of_line.any(|index| Property::InjectsFault.is_of(&scenario.steps[index]))
 }
 
+/// Skips a scenario without steps. It stands for a Rule that has no scenario yet.
 fn end_of_draft(scenario: &Scenario) -> End {
     let text = format!(
         "the Rule at {}:{} is a draft; add a scenario that proves it",
         scenario.place.file.display(),
         scenario.place.line
     );
+
     let mut end = End::new(Outcome::Passed);
-    // As a cause, it is not taken for that of another draft.
+    // The text is also the cause, so that different drafts do not appear to share one cause.
     end.fail(Failure::skipped(&text).caused_by(Cause { text, ..Cause::default() }));
     end
 }
 
-/// The failure in the light of the stand-ins, with the fix that its step names.
+/// Reassesses the failure in view of the stand-ins that ran, and adds the fix that its step names.
 pub(super) async fn explain(world: &World, step: &BoundStep, failure: Failure) -> Failure {
     with_fix(world, step, world.explained(failure)).await
 }
 
-/// Ends the scenario with the failure, unless the step is only recommended. Says whether the next
-/// step runs.
+/// Ends the scenario with the failure, or only warns if the step is a recommendation. Returns
+/// whether the next step runs.
 fn fail_or_warn(
     scenario: &Scenario,
     step_index: usize,
@@ -176,6 +195,7 @@ fn fail_or_warn(
     } else {
         recommendations::warn_if_recommended(world, failure)
     };
+
     match warned {
         Ok(()) if scenario.steps.role(step_index) == StepType::Then => ControlFlow::Continue(()),
         // The remaining steps need what this one was to set up.

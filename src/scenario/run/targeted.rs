@@ -1,5 +1,7 @@
-//! Makes a mutant for each setting and field that a scenario checks, and says which scenarios the
-//! other mistakes touch.
+//! Creates a targeted mutant for each setting and field that a scenario checks.
+//!
+//! Such a mutant changes the value to one that the check must reject. This module also classifies
+//! what a scenario checks, which decides the general mistakes that it should notice.
 
 use crate::{
     manifest::{ManifestSet, Roles},
@@ -16,154 +18,177 @@ use crate::{
 use cucumber::gherkin::{Step, StepType};
 use std::sync::Arc;
 
-const SETTING: &str = "setting-";
-const FIELD: &str = "field-";
+/// The prefix of the name of a mutant that changes a Redis setting.
+const SETTING_PREFIX: &str = "setting-";
+/// The prefix of the name of a mutant that changes a field of a manifest.
+const FIELD_PREFIX: &str = "field-";
+/// The maximum length of the part of a mutant's name that follows its prefix.
+const MAX_SLUG_LENGTH: usize = 40;
 
-/// A mutant for one check of one scenario.
+/// A mutant that is aimed at one check of one scenario.
 pub(crate) struct Targeted {
     pub(crate) mutant: &'static Mutant,
+    /// The scenario on the unchanged manifests.
     pub(crate) original: Case,
     /// The scenario under the mutant.
     pub(super) changed: Case,
+    /// Whether the changed manifests are deployed. If not, the check only reads the files.
     pub(super) is_deployed: bool,
 }
 
 impl Targeted {
-    /// Those of all these cases, each with a name of its own.
+    /// Returns the targeted mutants for all checks of these cases. Each has a unique name.
     pub(crate) fn of(cases: &[Case], set: &ManifestSet) -> Vec<Self> {
-        let mut all: Vec<Self> = Vec::new();
+        let mut mutants: Vec<Self> = Vec::new();
         for case in cases {
-            for (index, step) in checks(case) {
-                let Some(change) = Counterexample::of(
-                    step,
-                    earlier(case, index).rfind(|step| Property::SendsRequest.is_of(step)),
-                ) else {
-                    continue;
-                };
-                // A variant is only rendered when its scenario runs.
-                if last_named(case, index, "variant").is_some() || change.apply(&mut set.clone()) {
-                    let name = free_name(&change, &all);
-                    all.push(Self::new(name, change, case, index, set));
+            for check in checks(case) {
+                let last_request = steps_before(case, check.index)
+                    .rfind(|step| Property::SendsRequest.is_of(step));
+                let Some(change) = Counterexample::of(check.step, last_request) else { continue };
+
+                // A variant is only rendered when its scenario runs, so the change cannot be tried
+                // on it here.
+                let uses_variant = last_named(case, check.index, "variant").is_some();
+                if uses_variant || change.apply(&mut set.clone()) {
+                    let name = unique_name(&change, &mutants);
+                    mutants.push(Self::new(name, change, case, check.index, set));
                 }
             }
         }
-        all
+        mutants
     }
 
-    /// Whether such a mutant may have this name. Which ones exist depends on the manifests.
+    /// Whether a targeted mutant may have this name. Which ones exist depends on the manifests.
     pub(crate) fn may_be_called(name: &str) -> bool {
-        name.starts_with(SETTING) || name.starts_with(FIELD)
+        name.starts_with(SETTING_PREFIX) || name.starts_with(FIELD_PREFIX)
     }
 
     fn new(
         name: String,
         change: Counterexample,
         case: &Case,
-        index: usize,
+        check_index: usize,
         set: &ManifestSet,
     ) -> Self {
         let is_deployed = change.is_of_setting();
         let mut changed =
-            if is_deployed { case.clone() } else { without_deployment(case, index, set) };
+            if is_deployed { case.clone() } else { without_deployment(case, check_index, set) };
         Arc::make_mut(&mut changed.scenario).name = format!("{name}: {}", case.scenario.name);
-        // A case holds its mutant until the program ends.
-        let what = change.describe().leak();
-        let change =
-            Change::Computed(Box::leak(Box::new(move |set: &mut ManifestSet| change.apply(set))));
-        let mutant = Mutant {
-            name: name.leak(),
-            guarantee: "",
-            what,
-            change,
-            killer: Killer { step: "", message: "" },
-        };
-        let mutant: &'static Mutant = Box::leak(Box::new(mutant));
+
+        let mutant = leak_mutant(name, change);
         changed.mutant = Some(mutant);
         Self { mutant, original: case.clone(), changed, is_deployed }
     }
 }
 
-fn free_name(change: &Counterexample, taken: &[Targeted]) -> String {
-    let stem = format!(
-        "{}{}",
-        if change.is_of_setting() { SETTING } else { FIELD },
-        slug(change.short_name(), 40)
-    );
+/// Creates a mutant that is never freed, because a case holds its mutant until the program ends.
+fn leak_mutant(name: String, change: Counterexample) -> &'static Mutant {
+    let description = change.describe().leak();
+    let apply = move |set: &mut ManifestSet| change.apply(set);
+    let mutant = Mutant {
+        name: name.leak(),
+        guarantee: "",
+        what: description,
+        change: Change::Computed(Box::leak(Box::new(apply))),
+        killer: Killer { step: "", message: "" },
+    };
+    Box::leak(Box::new(mutant))
+}
+
+/// Returns a name for the change that none of the `existing` mutants has.
+fn unique_name(change: &Counterexample, existing: &[Targeted]) -> String {
+    let prefix = if change.is_of_setting() { SETTING_PREFIX } else { FIELD_PREFIX };
+    let stem = format!("{prefix}{}", slug(change.short_name(), MAX_SLUG_LENGTH));
+
     let mut name = stem.clone();
     let mut number = 1;
-    while taken.iter().any(|other| other.mutant.name == name) {
+    while existing.iter().any(|other| other.mutant.name == name) {
         number += 1;
         name = format!("{stem}-{number}");
     }
     name
 }
 
-/// Only the check with this index, on the files. A changed field may keep a pod from starting, or
-/// give it privileges.
-fn without_deployment(case: &Case, index: usize, set: &ManifestSet) -> Case {
-    let given = match last_named(case, index, "variant") {
+/// Returns a case that runs only this one check, on the files. It deploys nothing, because a
+/// changed field may keep a pod from starting, or give it privileges.
+fn without_deployment(case: &Case, check_index: usize, set: &ManifestSet) -> Case {
+    let given_text = match last_named(case, check_index, "variant") {
         Some(variant) => format!("the manifests of the variant \"{variant}\""),
         None => "the manifests".to_owned(),
     };
-    let mut steps =
-        vec![Step::builder().keyword("Given".into()).ty(StepType::Given).value(given).build()];
-    steps.extend(case.scenario.steps.get(index).cloned());
+    let given =
+        Step::builder().keyword("Given".into()).ty(StepType::Given).value(given_text).build();
+    let mut steps = vec![given];
+    steps.extend(case.scenario.steps.get(check_index).cloned());
     let scenario =
         Scenario { steps: steps.into(), tags: Vec::new(), ..case.scenario.as_ref().clone() };
-    let named = last_named(case, index, "Redis").and_then(|name| index_of_redis(set, name));
-    Case { scenario: Arc::new(scenario), redis: named.or(case.redis), ..case.clone() }
+
+    let named_redis =
+        last_named(case, check_index, "Redis").and_then(|name| index_of_redis(set, name));
+    Case { scenario: Arc::new(scenario), redis: named_redis.or(case.redis), ..case.clone() }
 }
 
+/// Returns the index of the Redis whose workload has this name.
 fn index_of_redis(set: &ManifestSet, name: &str) -> Option<usize> {
     Roles::of(set).redis.iter().position(|redis| {
         set.get(&redis.server.id.workload).is_some_and(|workload| workload.is_called(name))
     })
 }
 
-fn earlier(case: &Case, index: usize) -> impl DoubleEndedIterator<Item = &Step> {
+fn steps_before(case: &Case, index: usize) -> impl DoubleEndedIterator<Item = &Step> {
     case.scenario.steps.with_roles().take(index).map(|(step, _)| step)
 }
 
-/// The last thing of this kind that a step before this index names.
+/// Returns the name of the last object of this kind that a step before this index names.
 fn last_named<'c>(case: &'c Case, index: usize, kind: &str) -> Option<&'c str> {
-    earlier(case, index)
+    steps_before(case, index)
         .flat_map(Property::named_by)
-        .rfind(|(named, _)| *named == kind)
+        .rfind(|(named_kind, _)| *named_kind == kind)
         .map(|(_, name)| name)
 }
 
-/// The steps that can violate the guarantee, with their index. Preconditions and recommendations
-/// cannot.
-fn decisive_steps(case: &Case) -> impl Iterator<Item = (usize, (&Step, StepType))> {
-    let required = case
-        .scenario
-        .steps
-        .with_roles()
-        .take_while(|(step, _)| !Property::BeginsRecommendations.is_of(step));
-    required.enumerate().filter(|(_, (_, role))| *role != StepType::Given)
+/// A step with its index in the scenario, and its role as `Given`, `When` or `Then`.
+struct IndexedStep<'c> {
+    index: usize,
+    step: &'c Step,
+    role: StepType,
 }
 
-fn checks(case: &Case) -> impl Iterator<Item = (usize, &Step)> {
-    decisive_steps(case)
-        .filter(|(_, (_, role))| *role == StepType::Then)
-        .map(|(index, (step, _))| (index, step))
+/// Returns the steps that can violate the guarantee. Preconditions and recommendations cannot.
+fn decisive_steps(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
+    case.scenario
+        .steps
+        .with_roles()
+        .enumerate()
+        .map(|(index, (step, role))| IndexedStep { index, step, role })
+        .take_while(|indexed| !Property::BeginsRecommendations.is_of(indexed.step))
+        .filter(|indexed| indexed.role != StepType::Given)
+}
+
+/// Returns the `Then` steps that can violate the guarantee.
+fn checks(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
+    decisive_steps(case).filter(|indexed| indexed.role == StepType::Then)
 }
 
 /// Whether no manifests can make the scenario violate its guarantee.
 pub(super) fn checks_nothing(case: &Case) -> bool {
-    let is_always_true =
-        |step: &Step| Counterexample::of(step, None).is_some_and(|change| change.is_impossible());
-    !case.is_tagged(DEPLOYS) && decisive_steps(case).all(|(_, (step, _))| is_always_true(step))
+    !case.is_tagged(DEPLOYS) && decisive_steps(case).all(|indexed| is_always_true(indexed.step))
 }
 
-/// Whether it requires that writes are kept. With `all`, the same step requires that they are lost.
+fn is_always_true(step: &Step) -> bool {
+    Counterexample::of(step, None).is_some_and(|change| change.is_impossible())
+}
+
+/// Whether the scenario requires that writes are kept.
 pub(super) fn checks_data(case: &Case) -> bool {
-    checks(case).any(|(_, step)| {
-        Property::ChecksWrites.is_of(step)
-            && Property::ChecksWrites.first_argument(step) != Some("all")
-    })
+    checks(case).any(|check| requires_kept_writes(check.step))
+}
+
+fn requires_kept_writes(step: &Step) -> bool {
+    // With the argument `all`, the same step requires that the writes are lost.
+    Property::ChecksWrites.is_of(step) && Property::ChecksWrites.first_argument(step) != Some("all")
 }
 
 pub(super) fn checks_recovery(case: &Case) -> bool {
-    checks(case).any(|(_, step)| Property::ChecksRecovery.is_of(step))
+    checks(case).any(|check| Property::ChecksRecovery.is_of(check.step))
 }

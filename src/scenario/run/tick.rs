@@ -1,5 +1,7 @@
-//! Decides what a scenario has earned whose steps have all passed. A step asks a narrow question;
-//! these are about the whole run.
+//! Decides whether a scenario really passes after all its steps have passed.
+//!
+//! Each step checks one narrow thing. The checks here are about the whole run. They may add
+//! warnings, qualify the pass or withdraw it.
 
 use crate::{
     base::assumption::Assumption,
@@ -13,25 +15,28 @@ use crate::{
     verdicts::{Qualifier, ScenarioResult},
 };
 
-/// What a scenario passes with.
+/// The reservations with which a scenario passes.
 #[derive(Debug, Default)]
 pub(super) struct Tick {
+    /// The limits of what the pass proves.
     qualifiers: Vec<Qualifier>,
-    /// The crash of a container that was taken out. It fails the run all the same.
+    /// The crash of an exporter that was left out of the deployment. It still fails the run.
     crash: Option<Crash>,
 }
 
-/// Asks the four questions. A failure means that there is no tick.
+/// Runs the checks on the whole run. An error means that the scenario does not pass.
 pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
     world.check_own_tasks()?;
 
-    // Did the user's own manifests run?
+    // If an exporter had to be left out, the user's own manifests do not deploy.
     let crash = world.stage.left_out_exporters().into_iter().next();
-    if let Some(crash) = crash.clone().filter(|_| case.is_tagged(DEPLOYS)) {
-        return Err(crash.into());
+    if case.is_tagged(DEPLOYS)
+        && let Some(crash) = &crash
+    {
+        return Err(crash.clone().into());
     }
 
-    // Is the observation clean?
+    // Warn about problems that were observed during the run.
     match Box::pin(whole_run::warnings_of_run(world)).await {
         Ok(warnings) => recommendations::add_warnings(world, warnings),
         Err(failure) => {
@@ -42,13 +47,13 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
         }
     }
 
-    // Did the premise occur?
+    // A scenario proves nothing if its premise never occurred.
     world.premise_of_own_code();
     if let Some(premise) = world.grounds.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }
 
-    // Was every member asked, and what else did the run assume?
+    // Qualify the pass if a member was not asked, or if the run relied on other assumptions.
     Box::pin(milder::qualify_pass(world)).await?;
     let qualifiers = assumed::hold_pass(&world.stage)?;
     Ok(Tick { qualifiers, crash })
@@ -58,7 +63,8 @@ impl Tick {
     pub(super) fn add_to(self, result: &mut ScenarioResult) {
         result.qualify(self.qualifiers);
         if let Some(crash) = self.crash {
-            (result.manifests, result.cause) = (crash.places, Some(crash.cause));
+            result.manifests = crash.places;
+            result.cause = Some(crash.cause);
         }
     }
 }

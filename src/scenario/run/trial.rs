@@ -1,8 +1,12 @@
-//! Says which scenarios must notice a mutant; its fate follows from their results alone.
+//! The experiment for one built-in mutant: chooses the scenarios that must notice it, and judges
+//! their results.
+//!
+//! A mutant is a deliberate mistake in the manifests. It is killed if a scenario fails at the step
+//! that the mutant names, with the expected message. Its fate follows from the results alone.
 
 use super::experiment::{Experiment, Seen};
 use crate::{
-    plan::{built_in::BuiltIns, mutants::Mutant},
+    plan::{built_in::BuiltIns, mutants::Mutant, spec::Scenario},
     scenario::case::{Case, Subject},
     targets::Manner,
     verdicts::{
@@ -13,62 +17,62 @@ use crate::{
 };
 use std::{sync::Arc, time::Duration};
 
+/// The message of a case whose mutant did not find the thing that it changes.
+pub const NOTHING_TO_CHANGE: &str = "the mutant found nothing to change";
+
 /// A mutant with the cases that must notice it.
 #[derive(Debug)]
 pub struct Trial {
-    /// Which mutant.
+    /// The mutant to try.
     pub mutant: &'static Mutant,
-    /// The system whose manifests it changes.
+    /// The system whose manifests the mutant changes.
     pub system: String,
-    /// Its scenarios, unchanged.
+    /// The cases on the unchanged manifests.
     pub baseline: Vec<Case>,
-    /// The same under the mutant, in the order in which they are worth trying.
+    /// The same cases under the mutant, in the order in which they are worth trying.
     pub mutated: Vec<Case>,
 }
 
 impl Trial {
-    /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects
-    /// has.
+    /// Returns a trial for each selected mutant and each subject that has the mutant's guarantee.
     #[must_use]
     pub(crate) fn among(
         built_ins: BuiltIns,
         subjects: &[Arc<Subject>],
-        selected: impl Fn(&Mutant) -> bool,
+        is_selected: impl Fn(&Mutant) -> bool,
     ) -> Vec<Self> {
         let mut trials = Vec::new();
-        for mutant in built_ins.mutants().filter(|mutant| selected(mutant)) {
+        for mutant in built_ins.mutants().filter(|mutant| is_selected(mutant)) {
             for subject in subjects {
-                let baseline = Case::of(std::slice::from_ref(subject), 1, |guarantee, scenario| {
-                    guarantee == mutant.guarantee
-                        && (0..scenario.steps.len())
-                            .any(|index| scenario.written(index).contains(mutant.killer.step))
-                });
-                if baseline.is_empty() {
-                    continue;
-                }
-                // A document states the rule first and the special cases, at which such a mutant
-                // aims, afterwards.
-                let mut mutated: Vec<Case> = baseline
-                    .iter()
-                    .rev()
-                    .map(|case| Case { mutant: Some(mutant), ..case.clone() })
-                    .collect();
-                // The quickest first: the others may never be needed.
-                mutated.sort_by_key(|case| {
-                    (case.is_tagged("long"), case.manner() == Manner::Disturbs)
-                });
-                trials.push(Self {
-                    mutant,
-                    system: subject.system.name.clone(),
-                    baseline,
-                    mutated,
-                });
+                trials.extend(Self::for_subject(mutant, subject));
             }
         }
         trials
     }
 
-    /// What became of the mutant, given the results of its baseline and of itself.
+    /// Returns `None` if no scenario of the subject can kill the mutant.
+    fn for_subject(mutant: &'static Mutant, subject: &Arc<Subject>) -> Option<Self> {
+        let baseline = Case::of(std::slice::from_ref(subject), 1, |guarantee, scenario| {
+            guarantee == mutant.guarantee && has_step_containing(scenario, mutant.killer.step)
+        });
+        if baseline.is_empty() {
+            return None;
+        }
+
+        // Try the last scenario first. A document states the rule first and then the special cases,
+        // at which a mutant aims.
+        let mut mutated: Vec<Case> = baseline
+            .iter()
+            .rev()
+            .map(|case| Case { mutant: Some(mutant), ..case.clone() })
+            .collect();
+        // Quick scenarios go before slow ones, which may then never be needed.
+        mutated.sort_by_key(|case| (case.is_tagged("long"), case.manner() == Manner::Disturbs));
+
+        Some(Self { mutant, system: subject.system.name.clone(), baseline, mutated })
+    }
+
+    /// Judges the mutant, given the results without it and with it.
     #[must_use]
     pub(crate) fn judge(
         &self,
@@ -85,67 +89,38 @@ impl Trial {
         }
     }
 
-    /// The error that `verify` reports in the scenario that killed the mutant.
-    fn answer(&self, mutated: &[ScenarioResult]) -> Option<Finding> {
-        let killing = mutated.iter().find(|result| {
-            matches!(self.fate(&[], std::slice::from_ref(result)), Fate::Killed { .. })
-        })?;
+    /// Returns the error that `verify` reports in the scenario that killed the mutant.
+    fn reported_error(&self, mutated: &[ScenarioResult]) -> Option<Finding> {
+        let killing = mutated.iter().find(|result| self.fate_if_killed(result).is_some())?;
         let error =
             killing.findings().into_iter().find(|finding| finding.severity == Severity::Error)?;
         Some(Finding { title: Some(error.title()), ..error })
     }
 
     fn fate(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> Fate {
+        if let Some(fate) = baseline.iter().find_map(fate_if_baseline_fails) {
+            return fate;
+        }
+        if let Some(fate) = mutated.iter().find_map(|result| self.fate_if_killed(result)) {
+            return fate;
+        }
+        fate_if_not_killed(mutated)
+    }
+
+    /// Returns [`Fate::Killed`] if the scenario failed at the step, and with the message, that the
+    /// mutant expects.
+    fn fate_if_killed(&self, result: &ScenarioResult) -> Option<Fate> {
+        let Outcome::Failed { step, message } = &result.outcome else { return None };
         let killer = &self.mutant.killer;
-        for result in baseline {
-            match &result.outcome {
-                Outcome::Passed => {}
-                Outcome::Unsupported { capability, reason } => {
-                    return Fate::Undecided { reason: format!("{capability}: {reason}") };
-                }
-                other => {
-                    return Fate::Broken {
-                        message: format!(
-                            "the baseline does not hold: {}: {}",
-                            result.scenario,
-                            words(other)
-                        ),
-                    };
-                }
-            }
+        if !step.contains(killer.step) || !message.contains(killer.message) {
+            return None;
         }
-        for result in mutated {
-            if let Outcome::Failed { step, message } = &result.outcome
-                && step.contains(killer.step)
-                && message.contains(killer.message)
-            {
-                return Fate::Killed {
-                    scenario: result.scenario.clone(),
-                    step: step.clone(),
-                    message: message.clone(),
-                };
-            }
-        }
-        let (mut reasons, mut lacking) = (Vec::new(), None);
-        for result in mutated {
-            match &result.outcome {
-                Outcome::Failed { step, message } if step.starts_with("Given ") => {
-                    return Fate::Stillborn { reason: format!("{step}: {message}") };
-                }
-                Outcome::Broken { message, .. } if message == NOTHING_TO_CHANGE => {
-                    return Fate::Stillborn { reason: message.clone() };
-                }
-                Outcome::Broken { .. } => return Fate::Broken { message: words(&result.outcome) },
-                Outcome::Unsupported { capability, reason } => {
-                    lacking = Some(format!("{capability}: {reason}"));
-                }
-                other => reasons.push(format!("{}: {}", result.scenario, words(other))),
-            }
-        }
-        match lacking {
-            Some(reason) if reasons.is_empty() => Fate::Undecided { reason },
-            _ => Fate::Survived { reason: reasons.join("; ") },
-        }
+
+        Some(Fate::Killed {
+            scenario: result.scenario.clone(),
+            step: step.clone(),
+            message: message.clone(),
+        })
     }
 }
 
@@ -155,7 +130,7 @@ impl Experiment for Trial {
         &self.baseline
     }
 
-    /// The mutant names the step that must fail, and its message.
+    /// No baseline is needed, because the mutant names the step that must fail, and its message.
     fn needs_baseline(&self) -> bool {
         false
     }
@@ -164,27 +139,72 @@ impl Experiment for Trial {
         self.mutated[..1].to_vec()
     }
 
-    fn second_round(&self, seen: &Seen) -> Vec<Case> {
-        match self.fate(&seen.baseline, &seen.first_round) {
+    fn second_round(&self, results: &Seen) -> Vec<Case> {
+        match self.fate(&results.baseline, &results.first_round) {
             Fate::Killed { .. } => Vec::new(),
             _ => self.mutated[1..].to_vec(),
         }
     }
 
-    fn conclude(&self, seen: &Seen, run: &mut MutationRun) {
-        let mutated = [&seen.first_round[..], &seen.second_round].concat();
-        let result = self.judge(&seen.baseline, &mutated);
-        // After an interruption, what else might have noticed was not tried.
+    fn conclude(&self, results: &Seen, run: &mut MutationRun) {
+        let mutated = [&results.first_round[..], &results.second_round].concat();
+        let result = self.judge(&results.baseline, &mutated);
+
+        // After an interruption only a kill counts: a scenario that did not run might have noticed
+        // the mutant.
         if !run.mutation.interrupted || matches!(result.fate, Fate::Killed { .. }) {
-            run.add_mutant(result, self.answer(&mutated));
+            run.add_mutant(result, self.reported_error(&mutated));
         }
     }
 }
 
-/// What a case says whose mutant did not find what it changes.
-pub const NOTHING_TO_CHANGE: &str = "the mutant found nothing to change";
+fn has_step_containing(scenario: &Scenario, text: &str) -> bool {
+    (0..scenario.steps.len()).any(|index| scenario.written(index).contains(text))
+}
 
-fn words(outcome: &Outcome) -> String {
+/// Returns the fate of a mutant whose scenario does not pass even on the unchanged manifests, or
+/// `None` if it passes.
+fn fate_if_baseline_fails(result: &ScenarioResult) -> Option<Fate> {
+    match &result.outcome {
+        Outcome::Passed => None,
+        Outcome::Unsupported { capability, reason } => {
+            Some(Fate::Undecided { reason: format!("{capability}: {reason}") })
+        }
+        other => {
+            let message =
+                format!("the baseline does not hold: {}: {}", result.scenario, describe(other));
+            Some(Fate::Broken { message })
+        }
+    }
+}
+
+/// Returns the fate of a mutant that none of these results has killed.
+fn fate_if_not_killed(mutated: &[ScenarioResult]) -> Fate {
+    let mut survival_reasons = Vec::new();
+    let mut missing_capability = None;
+    for result in mutated {
+        match &result.outcome {
+            Outcome::Failed { step, message } if step.starts_with("Given ") => {
+                return Fate::Stillborn { reason: format!("{step}: {message}") };
+            }
+            Outcome::Broken { message, .. } if message == NOTHING_TO_CHANGE => {
+                return Fate::Stillborn { reason: message.clone() };
+            }
+            Outcome::Broken { .. } => return Fate::Broken { message: describe(&result.outcome) },
+            Outcome::Unsupported { capability, reason } => {
+                missing_capability = Some(format!("{capability}: {reason}"));
+            }
+            other => survival_reasons.push(format!("{}: {}", result.scenario, describe(other))),
+        }
+    }
+
+    match missing_capability {
+        Some(reason) if survival_reasons.is_empty() => Fate::Undecided { reason },
+        _ => Fate::Survived { reason: survival_reasons.join("; ") },
+    }
+}
+
+fn describe(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Passed => "every step held".into(),
         Outcome::Failed { step, message } => format!("failed at {step}: {message}"),

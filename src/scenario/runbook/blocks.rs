@@ -1,5 +1,5 @@
 //! Reads a Markdown document: its shell blocks and its tables, each with file, line and heading.
-//! The only place that knows Markdown.
+//! No other part of the runbook code parses Markdown.
 
 use crate::manifest::Place;
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
@@ -10,52 +10,52 @@ use std::{
     sync::Arc,
 };
 
-/// Why a document does not give what was asked of it.
+/// An error from reading a document, or from finding or editing one of its blocks.
 #[derive(Debug, thiserror::Error)]
 pub enum MarkdownError {
     /// The file cannot be read.
     #[error("cannot read {}", file.display())]
     Unreadable {
-        /// Which file.
+        /// The Markdown file.
         file: PathBuf,
-        /// Why.
+        /// The I/O error.
         #[source]
         cause: io::Error,
     },
-    /// No block bears the id.
+    /// No block has the id.
     #[error("{} has no block `# runbook: {id}`; it has: {known}", file.display())]
     NoBlock {
-        /// Which file.
+        /// The Markdown file.
         file: PathBuf,
-        /// The id asked for.
+        /// The requested id.
         id: String,
-        /// The ids that are there.
+        /// The ids that the file has, separated by commas.
         known: String,
     },
-    /// Several blocks bear the id.
+    /// Several blocks have the id.
     #[error("{first} and {second} are both `# runbook: {id}`; give one another id")]
     Twice {
-        /// The id.
+        /// The duplicate id.
         id: String,
-        /// The first block.
+        /// The location of the first block.
         first: Place,
-        /// The second.
+        /// The location of the second block.
         second: Place,
     },
-    /// An edit of a block changes nothing: the mutant would prove nothing.
+    /// An edit matches no command. Running the unchanged block as a mutant would prove nothing.
     #[error("no command of the block at {block} is the one to change: {wanted}")]
     NothingToEdit {
-        /// Which block.
+        /// The location of the block.
         block: Place,
-        /// What was looked for.
+        /// A description of the command that was to be changed.
         wanted: String,
     },
 }
 
-/// What a Markdown file holds.
+/// The `bash` blocks and the tables of a Markdown file.
 #[derive(Clone, Debug)]
 pub struct Document {
-    /// The file.
+    /// The path of the file.
     pub file: PathBuf,
     /// Its `bash` blocks in order.
     pub blocks: Vec<Block>,
@@ -66,40 +66,40 @@ pub struct Document {
 /// A fenced `bash` block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
-    /// The first line of its text.
+    /// The location of the first line after the opening fence.
     pub place: Place,
-    /// The nearest heading above it; empty before the first.
+    /// The nearest heading above the block. Empty if there is none.
     pub heading: String,
-    /// From a first line `# runbook: ID`.
+    /// The block's id, if its first line is `# runbook: ID`.
     pub id: Option<String>,
-    /// The commands; line `n` stands at `place.line + n` of the file.
+    /// The commands. Line `n`, counted from 0, is line `place.line + n` of the file.
     pub text: String,
-    /// What was changed in memory, one sentence each; empty for a block as written.
+    /// One sentence for each edit made in memory. Empty if the block is unchanged.
     pub edits: Vec<String>,
 }
 
-/// A table.
+/// A Markdown table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     /// The line of its header.
     pub place: Place,
     /// The header's cells.
     pub header: Vec<String>,
-    /// The rows below.
+    /// The rows below the header.
     pub rows: Vec<Row>,
 }
 
 /// A row of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// Where it stands.
+    /// The location of the row.
     pub place: Place,
     /// The cells' texts without mark-up.
     pub cells: Vec<String>,
 }
 
 impl Document {
-    /// Reads a file.
+    /// Reads and parses a Markdown file.
     ///
     /// # Errors
     /// [`MarkdownError::Unreadable`].
@@ -109,58 +109,38 @@ impl Document {
         Ok(Self::parse(&text, file))
     }
 
-    /// Reads a text as if it stood in the file; any text is Markdown.
+    /// Parses `text` as the content of `file`. This cannot fail, because any text is valid
+    /// Markdown.
     #[must_use]
     pub fn parse(text: &str, file: &Path) -> Self {
-        let (path, mut heading) = (Arc::new(file.to_owned()), String::new());
-        let place = |offset: usize| {
-            let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
-            Place { file: Arc::clone(&path), line: line as u64, column: 0 }
-        };
+        let path = Arc::new(file.to_owned());
         let mut document = Self { file: file.to_owned(), blocks: Vec::new(), tables: Vec::new() };
+        let mut heading = String::new();
+
         let mut events = Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter();
         while let Some((event, span)) = events.next() {
+            let place = || place_at(&path, text, span.start);
             match event {
-                Event::Start(Tag::Heading { .. }) => heading = inside(&mut events),
+                Event::Start(Tag::Heading { .. }) => heading = element_text(&mut events),
                 Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(info)))
                     if info.split_whitespace().next() == Some("bash") =>
                 {
-                    let mut place = place(span.start);
-                    place.line += 1;
-                    let text = inside(&mut events);
-                    let id = text
-                        .lines()
-                        .next()
-                        .and_then(|first| first.strip_prefix("# runbook:"))
-                        .map(|id| id.trim().to_owned());
-                    document.blocks.push(Block {
-                        place,
-                        heading: heading.clone(),
-                        id,
-                        text,
-                        edits: Vec::new(),
-                    });
+                    let script = element_text(&mut events);
+                    document.blocks.push(Block::after_fence(place(), &heading, script));
                 }
                 Event::Start(Tag::Table(_)) => {
-                    document.tables.push(Table {
-                        place: place(span.start),
-                        header: Vec::new(),
-                        rows: Vec::new(),
-                    });
+                    let table = Table { place: place(), header: Vec::new(), rows: Vec::new() };
+                    document.tables.push(table);
                 }
                 Event::Start(Tag::TableRow) => {
                     if let Some(table) = document.tables.last_mut() {
-                        table.rows.push(Row { place: place(span.start), cells: Vec::new() });
+                        table.rows.push(Row { place: place(), cells: Vec::new() });
                     }
                 }
                 Event::Start(Tag::TableCell) => {
-                    let cell = inside(&mut events);
+                    let cell = element_text(&mut events);
                     if let Some(table) = document.tables.last_mut() {
-                        table
-                            .rows
-                            .last_mut()
-                            .map_or(&mut table.header, |row| &mut row.cells)
-                            .push(cell);
+                        table.push_cell(cell);
                     }
                 }
                 _ => {}
@@ -169,49 +149,60 @@ impl Document {
         document
     }
 
-    /// The block with an id.
+    /// Returns the block with this id.
     ///
     /// # Errors
-    /// [`MarkdownError::NoBlock`] and [`MarkdownError::Twice`].
+    /// [`MarkdownError::NoBlock`] if no block has the id, [`MarkdownError::Twice`] if several have.
     pub fn block(&self, id: &str) -> Result<&Block, MarkdownError> {
-        let mut found = self.blocks.iter().filter(|block| block.id.as_deref() == Some(id));
-        match (found.next(), found.next()) {
-            (Some(block), None) => Ok(block),
-            (Some(first), Some(second)) => Err(MarkdownError::Twice {
+        let mut matching = self.blocks.iter().filter(|block| block.id.as_deref() == Some(id));
+
+        let Some(first) = matching.next() else {
+            let ids: Vec<_> = self.blocks.iter().filter_map(|block| block.id.as_deref()).collect();
+            return Err(MarkdownError::NoBlock {
+                file: self.file.clone(),
+                id: id.to_owned(),
+                known: ids.join(", "),
+            });
+        };
+        if let Some(second) = matching.next() {
+            return Err(MarkdownError::Twice {
                 id: id.to_owned(),
                 first: first.place.clone(),
                 second: second.place.clone(),
-            }),
-            (None, _) => {
-                let known = self
-                    .blocks
-                    .iter()
-                    .filter_map(|block| block.id.as_deref())
-                    .collect::<Vec<_>>()
-                    .join(", ");
-                Err(MarkdownError::NoBlock { file: self.file.clone(), id: id.to_owned(), known })
-            }
+            });
         }
+        Ok(first)
     }
 
-    /// The first table that has all these columns.
+    /// Returns the first table that has all these columns.
     #[must_use]
     pub fn table(&self, columns: &[&str]) -> Option<&Table> {
         self.tables.iter().find(|table| columns.iter().all(|column| table.column(column).is_some()))
     }
 
-    /// The blocks under a heading.
+    /// Returns the blocks under a heading.
     pub fn under<'d>(&'d self, heading: &'d str) -> impl Iterator<Item = &'d Block> {
         self.blocks.iter().filter(move |block| block.heading == heading)
     }
 }
 
 impl Block {
-    /// Leaves out every command that the predicate names; a command with continuation lines is one.
-    /// The numbers of other lines stay.
+    /// Creates the block that starts on the line after its opening `fence`.
+    fn after_fence(fence: Place, heading: &str, text: String) -> Self {
+        let mut place = fence;
+        place.line += 1;
+
+        let first_line = text.lines().next().unwrap_or_default();
+        let id = first_line.strip_prefix("# runbook:").map(|id| id.trim().to_owned());
+        Self { place, heading: heading.to_owned(), id, text, edits: Vec::new() }
+    }
+
+    /// Returns a copy without the commands that match `predicate`. A command includes its
+    /// continuation lines. Empty lines replace it, so the other lines keep their numbers.
     ///
     /// # Errors
-    /// [`MarkdownError::NothingToEdit`] where it names none: `wanted` says what was looked for.
+    /// [`MarkdownError::NothingToEdit`] if no command matches. `wanted` describes the command in
+    /// that error.
     pub fn skip_line(
         &self,
         wanted: &str,
@@ -222,50 +213,52 @@ impl Block {
         })
     }
 
-    /// Replaces a text wherever it stands: `<redis-pod>` by a name.
+    /// Returns a copy with every `from` replaced by `to`, such as `<redis-pod>` by a pod's name.
     ///
     /// # Errors
-    /// [`MarkdownError::NothingToEdit`] where it stands nowhere.
+    /// [`MarkdownError::NothingToEdit`] if the block does not contain `from`.
     pub fn replace(&self, from: &str, to: &str) -> Result<Self, MarkdownError> {
-        let how = format!("`{from}` made `{to}` in");
-        self.edit(from, &how, |command| command.contains(from).then(|| command.replace(from, to)))
+        let description = format!("`{from}` made `{to}` in");
+        self.edit(from, &description, |command| {
+            command.contains(from).then(|| command.replace(from, to))
+        })
     }
 
+    /// Returns a copy with the commands rewritten, and records each change in `edits`. `rewrite`
+    /// returns `None` for a command that stays as it is.
     fn edit(
         &self,
         wanted: &str,
-        how: &str,
-        edit: impl Fn(&str) -> Option<String>,
+        description: &str,
+        rewrite: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, MarkdownError> {
+        let file = self.place.file.display();
         let mut edited = Self { text: String::new(), ..self.clone() };
         let mut line = self.place.line;
-        for command in commands(&self.text) {
-            match edit(command) {
-                Some(new) => {
-                    edited.edits.push(format!(
-                        "{}:{line}: {how}: {}",
-                        self.place.file.display(),
-                        command.trim()
-                    ));
-                    edited.text.push_str(&new);
+        for command in split_commands(&self.text) {
+            match rewrite(command) {
+                Some(replacement) => {
+                    edited.edits.push(format!("{file}:{line}: {description}: {}", command.trim()));
+                    edited.text.push_str(&replacement);
                 }
                 None => edited.text.push_str(command),
             }
             line += u64::try_from(command.matches('\n').count()).unwrap_or_default();
         }
-        match edited.edits.len() == self.edits.len() {
-            true => Err(MarkdownError::NothingToEdit {
+
+        if edited.edits.len() == self.edits.len() {
+            return Err(MarkdownError::NothingToEdit {
                 block: self.place.clone(),
                 wanted: wanted.to_owned(),
-            }),
-            false => Ok(edited),
+            });
         }
+        Ok(edited)
     }
 }
 
-/// The lines of a text, with their ends; a line that ends in a backslash belongs together with the
-/// next.
-fn commands(text: &str) -> Vec<&str> {
+/// Splits a script into lines, with their line endings. A line that ends in a backslash stays
+/// joined to the next.
+fn split_commands(text: &str) -> Vec<&str> {
     let mut commands = Vec::new();
     let mut start = 0;
     let mut end = 0;
@@ -283,23 +276,38 @@ fn commands(text: &str) -> Vec<&str> {
 }
 
 impl Table {
-    /// The number of a column.
+    /// Returns the index of the column with this header.
     #[must_use]
     pub fn column(&self, name: &str) -> Option<usize> {
         self.header.iter().position(|cell| cell == name)
     }
+
+    /// Appends a cell to the last row, or to the header if there is no row yet.
+    fn push_cell(&mut self, cell: String) {
+        match self.rows.last_mut() {
+            Some(row) => row.cells.push(cell),
+            None => self.header.push(cell),
+        }
+    }
 }
 
 impl Row {
-    /// The cell of a column of its table; empty where the row is short.
+    /// Returns the cell in this column, or an empty string if the row is too short.
     #[must_use]
     pub fn cell(&self, column: usize) -> &str {
         self.cells.get(column).map(String::as_str).unwrap_or_default()
     }
 }
 
-/// The text from the beginning of a heading, a block or a cell to its end, without mark-up.
-fn inside<'text>(events: &mut impl Iterator<Item = (Event<'text>, Range<usize>)>) -> String {
+/// Returns the location of the line that contains the byte at `offset`.
+fn place_at(file: &Arc<PathBuf>, text: &str, offset: usize) -> Place {
+    let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+    Place { file: Arc::clone(file), line: line as u64, column: 0 }
+}
+
+/// Consumes the events up to the end of the current heading, code block or cell, and returns its
+/// text without mark-up.
+fn element_text<'text>(events: &mut impl Iterator<Item = (Event<'text>, Range<usize>)>) -> String {
     let mut text = String::new();
     for (event, _) in events {
         match event {

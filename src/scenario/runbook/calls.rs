@@ -1,5 +1,5 @@
 //! Finds the calls of `kubectl` and `docker` in a script, and in the scripts that it names, without
-//! running them.
+//! running them. This lets a run report unsupported calls before it starts a scenario.
 
 use super::verbs::{has_variable_verb, refusal_by_docker, unsupported};
 use std::{
@@ -9,141 +9,147 @@ use std::{
     str::Chars,
 };
 
-/// Words that may stand before the name of a program.
+/// Words that may come before the name of a program.
 const PREFIXES: &str =
     "if then elif else while until do ! { {} time sudo exec env command nohup timeout watch xargs";
 const SHELLS: [&str; 4] = ["sh", "bash", "source", "."];
-/// They run commands that no shell script holds.
+/// Programs that run commands which are not in a shell script, so we cannot scan them.
 const RUNNERS: [&str; 8] = ["eval", "just", "make", "node", "npm", "python", "python3", "task"];
-/// The most bytes of a script that is read.
-const LONGEST: u64 = 1 << 20;
-/// The most substitutions within each other that are read.
-const DEEPEST: usize = 16;
+/// Larger scripts are not read.
+const MAX_SCRIPT_BYTES: u64 = 1 << 20;
+/// The deepest nesting of command substitutions and subshells that is followed.
+const MAX_DEPTH: usize = 16;
 
-/// What the text of a script shows about its calls.
+/// The problems that the text of a script shows in its calls.
 #[derive(Default)]
 pub(crate) struct Calls {
     /// One message for each call that a built-in tool would refuse.
     pub(crate) unsupported: Vec<String>,
-    /// What only a run can tell. Each continues "cannot tell".
+    /// The questions that only running the script can answer. Each completes the sentence "cannot
+    /// tell …".
     pub(crate) unknown: Vec<String>,
 }
 
 impl Calls {
-    /// `folder` is where the script runs, if that exists before the run. Only files below it or the
-    /// repository's `root` are read.
+    /// Scans a script. `folder` is its working directory, if that exists before the run. Only files
+    /// below that folder or below the repository's `root` are read.
     pub(crate) fn of(script: &str, root: &Path, folder: Option<&Path>) -> Self {
-        Reader {
+        let mut scanner = CallScanner {
             root,
-            folder: folder.map(Into::into),
+            working_dir: folder.map(Into::into),
             has_real_docker: false,
-            read: BTreeSet::new(),
-        }
-        .script(script)
+            scanned_files: BTreeSet::new(),
+        };
+        scanner.scan_script(script)
     }
 
-    /// The same for a command on this machine, which runs in `root` with the machine's own
-    /// `docker`.
+    /// Scans a command that runs on this machine, in `root` and with the machine's own `docker`.
     pub(crate) fn on_this_machine(script: &str, root: &Path) -> Self {
-        Reader { root, folder: Some(root.into()), has_real_docker: true, read: BTreeSet::new() }
-            .script(script)
+        let mut scanner = CallScanner {
+            root,
+            working_dir: Some(root.into()),
+            has_real_docker: true,
+            scanned_files: BTreeSet::new(),
+        };
+        scanner.scan_script(script)
     }
 
-    fn of_unread(program: &str) -> Self {
-        Self {
-            unknown: vec![format!("how `{program}` calls kubectl, if it does")],
-            ..Self::default()
-        }
+    /// The result for one call. `refusal` is `None` if the call is supported.
+    fn from_refusal(refusal: Option<String>) -> Self {
+        Self { unsupported: Vec::from_iter(refusal), ..Self::default() }
+    }
+
+    fn from_unknown(question: String) -> Self {
+        Self { unknown: vec![question], ..Self::default() }
+    }
+
+    /// The result for a program whose commands we cannot read.
+    fn for_opaque_program(program: &str) -> Self {
+        Self::from_unknown(format!("how `{program}` calls kubectl, if it does"))
     }
 }
 
-struct Reader<'p> {
+/// Goes through the commands of a script, and follows it into the scripts that it calls.
+struct CallScanner<'p> {
     root: &'p Path,
-    folder: Option<PathBuf>,
+    /// The script's current directory, which `cd` changes. `None` if it is unknown.
+    working_dir: Option<PathBuf>,
     has_real_docker: bool,
-    /// Scripts may call each other.
-    read: BTreeSet<PathBuf>,
+    /// Each file is scanned only once, because scripts may call each other.
+    scanned_files: BTreeSet<PathBuf>,
 }
 
-impl Reader<'_> {
-    fn script(&mut self, script: &str) -> Calls {
-        let mut all = Calls::default();
-        for words in commands(&mut without_here_documents(script).chars(), None, 0)
-            .iter()
-            .filter_map(|command| shlex::split(command))
-        {
-            let skipped = words.iter().take_while(|word| is_prefix(word)).count();
-            if let [program, arguments @ ..] = &words[skipped..] {
-                let calls = self.command(program, arguments);
-                all.unsupported.extend(calls.unsupported);
-                all.unknown.extend(calls.unknown);
+impl CallScanner<'_> {
+    fn scan_script(&mut self, script: &str) -> Calls {
+        let script = without_here_documents(script);
+
+        let mut calls = Calls::default();
+        for command in split_commands(&mut script.chars(), None, 0) {
+            let Some(words) = shlex::split(&command) else { continue };
+            let prefix_count = words.iter().take_while(|word| is_prefix(word)).count();
+            if let [program, arguments @ ..] = &words[prefix_count..] {
+                let in_command = self.scan_command(program, arguments);
+                calls.unsupported.extend(in_command.unsupported);
+                calls.unknown.extend(in_command.unknown);
             }
         }
-        all
+        calls
     }
 
-    fn command(&mut self, program: &str, arguments: &[String]) -> Calls {
-        let is_shell = SHELLS.contains(&program.rsplit('/').next().unwrap_or(program));
-        let operand =
-            arguments.iter().position(|word| !word.starts_with('-') && word != "pipefail");
-        match (program, operand) {
-            ("kubectl", _) if has_variable_verb(arguments) => Calls {
-                unknown: vec!["which verb of kubectl a variable holds".into()],
-                ..Calls::default()
-            },
-            ("kubectl", _) => {
-                Calls { unsupported: Vec::from_iter(unsupported(arguments)), ..Calls::default() }
+    fn scan_command(&mut self, program: &str, arguments: &[String]) -> Calls {
+        match program {
+            "kubectl" if has_variable_verb(arguments) => {
+                Calls::from_unknown("which verb of kubectl a variable holds".into())
             }
-            ("docker" | "docker-compose", _) if !self.has_real_docker => Calls {
-                unsupported: Vec::from_iter(refusal_by_docker(program != "docker", arguments)),
-                ..Calls::default()
-            },
-            ("cd" | "pushd", _) => {
-                self.folder = operand.and_then(|index| self.resolve(&arguments[index]));
+            "kubectl" => Calls::from_refusal(unsupported(arguments)),
+            "docker" | "docker-compose" if !self.has_real_docker => {
+                let is_compose = program != "docker";
+                Calls::from_refusal(refusal_by_docker(is_compose, arguments))
+            }
+            "cd" | "pushd" => {
+                self.working_dir =
+                    first_operand(arguments).and_then(|index| self.resolve(&arguments[index]));
                 Calls::default()
             }
-            (_, Some(index))
-                if is_shell && arguments[..index].iter().any(|flag| flag.ends_with('c')) =>
-            {
-                self.script(&arguments[index])
-            }
-            (_, Some(index)) if is_shell => self.file(&arguments[index]),
-            _ if program.contains('/') => self.file(program),
-            _ if is_shell || program.starts_with('$') || RUNNERS.contains(&program) => {
-                Calls::of_unread(program)
-            }
-            _ => Calls::default(),
+            _ => self.scan_other_program(program, arguments),
         }
     }
 
-    fn resolve(&self, name: &str) -> Option<PathBuf> {
-        let below_root = ["$REPOSITORY_ROOT", "${REPOSITORY_ROOT}"]
-            .iter()
-            .find_map(|variable| name.strip_prefix(variable));
-        let path = match below_root {
-            Some(rest) => self.root.join(rest.trim_start_matches('/')),
-            None => self.folder.as_ref()?.join(name),
-        };
-        let path = path.canonicalize().ok()?;
-        let mut allowed = self
-            .folder
-            .as_deref()
-            .into_iter()
-            .chain([self.root])
-            .filter_map(|folder| folder.canonicalize().ok());
-        allowed.any(|folder| path.starts_with(folder)).then_some(path)
+    /// Scans the script that a program runs, if it runs one.
+    fn scan_other_program(&mut self, program: &str, arguments: &[String]) -> Calls {
+        let file_name = program.rsplit('/').next().unwrap_or(program);
+        let is_shell = SHELLS.contains(&file_name);
+
+        if is_shell && let Some(index) = first_operand(arguments) {
+            // After `-c` or `-ec`, the operand is the script itself and not a file.
+            let is_inline = arguments[..index].iter().any(|flag| flag.ends_with('c'));
+            let operand = &arguments[index];
+            return if is_inline { self.scan_script(operand) } else { self.scan_file(operand) };
+        }
+
+        if program.contains('/') {
+            self.scan_file(program)
+        } else if is_shell || program.starts_with('$') || RUNNERS.contains(&program) {
+            Calls::for_opaque_program(program)
+        } else {
+            Calls::default()
+        }
     }
 
-    fn file(&mut self, name: &str) -> Calls {
-        let Some(path) = self.resolve(name) else { return Calls::of_unread(name) };
-        let Some(text) = shell_script(&path) else { return Calls::of_unread(name) };
-        if !self.read.insert(path) {
+    fn scan_file(&mut self, name: &str) -> Calls {
+        let Some(path) = self.resolve(name) else { return Calls::for_opaque_program(name) };
+        let Some(text) = read_shell_script(&path) else { return Calls::for_opaque_program(name) };
+        let is_first_visit = self.scanned_files.insert(path);
+        if !is_first_visit {
             return Calls::default();
         }
-        let folder = self.folder.clone();
-        let mut calls = self.script(&text);
-        self.folder = folder;
-        // A script with subcommands or functions may serve other purposes too.
+
+        let callers_dir = self.working_dir.clone();
+        let mut calls = self.scan_script(&text);
+        self.working_dir = callers_dir;
+
+        // A script with subcommands or functions may serve other purposes too, so the runbook may
+        // never reach its unsupported calls.
         let has_branches = text.lines().map(str::trim_start).any(opens_branch);
         for message in std::mem::take(&mut calls.unsupported) {
             if has_branches {
@@ -154,84 +160,152 @@ impl Reader<'_> {
         }
         calls
     }
+
+    /// Returns the canonical form of a path in the script. Returns `None` if the path does not
+    /// exist, or is outside both the working directory and the repository.
+    fn resolve(&self, name: &str) -> Option<PathBuf> {
+        let below_root = ["$REPOSITORY_ROOT", "${REPOSITORY_ROOT}"]
+            .iter()
+            .find_map(|variable| name.strip_prefix(variable));
+        let path = match below_root {
+            Some(rest) => self.root.join(rest.trim_start_matches('/')),
+            None => self.working_dir.as_ref()?.join(name),
+        };
+        let path = path.canonicalize().ok()?;
+
+        let is_in_working_dir = self.working_dir.as_ref().is_some_and(|dir| is_below(&path, dir));
+        if is_in_working_dir || is_below(&path, self.root) { Some(path) } else { None }
+    }
 }
 
-/// A keyword, an assignment, or a program that starts another, with its flags and numbers.
+fn is_below(canonical_path: &Path, folder: &Path) -> bool {
+    folder.canonicalize().is_ok_and(|folder| canonical_path.starts_with(folder))
+}
+
+/// Returns the index of the first argument that is neither a flag nor the value in `-o pipefail`.
+fn first_operand(arguments: &[String]) -> Option<usize> {
+    arguments.iter().position(|word| !word.starts_with('-') && word != "pipefail")
+}
+
+/// Whether the word may come before a program's name: a keyword, an assignment, or a wrapper such
+/// as `timeout` with its flags and numbers.
 fn is_prefix(word: &str) -> bool {
     PREFIXES.split(' ').any(|prefix| prefix == word)
         || word.contains('=')
         || word.starts_with(|first: char| first == '-' || first.is_numeric())
 }
 
+/// Whether the line starts a function, a `case`, or an `if` that tests the first argument.
 fn opens_branch(line: &str) -> bool {
     let tests_argument = line.starts_with("if ") && (line.contains("$1") || line.contains("${1"));
-    tests_argument
-        || line.contains("()")
-        || ["case ", "function "].iter().any(|keyword| line.starts_with(keyword))
+    let defines_function = line.contains("()") || line.starts_with("function ");
+    tests_argument || defines_function || line.starts_with("case ")
 }
 
-fn shell_script(path: &Path) -> Option<String> {
-    path.metadata().ok().filter(|file| file.is_file() && file.len() <= LONGEST)?;
+/// Returns the text of a shell script. Returns `None` if the file is unreadable or too large, or
+/// if its `#!` line names no shell.
+fn read_shell_script(path: &Path) -> Option<String> {
+    let metadata = path.metadata().ok()?;
+    if !metadata.is_file() || metadata.len() > MAX_SCRIPT_BYTES {
+        return None;
+    }
+
     let text = fs::read_to_string(path).ok()?;
-    let interpreter = text.lines().next().filter(|line| line.starts_with("#!"));
-    interpreter.is_none_or(|line| line.split(' ').any(|word| word.ends_with("sh"))).then_some(text)
+    let first_line = text.lines().next().unwrap_or_default();
+    let names_shell = first_line.split(' ').any(|word| word.ends_with("sh"));
+    if first_line.starts_with("#!") && !names_shell {
+        return None;
+    }
+    Some(text)
 }
 
+/// Removes the bodies of here-documents, and joins continuation lines.
 fn without_here_documents(script: &str) -> String {
     let mut lines = script.lines();
     let mut kept = Vec::new();
     while let Some(line) = lines.next() {
         kept.push(line);
-        let opening = line.split_once("<<").filter(|(_, rest)| !rest.starts_with('<'));
-        if let Some(end) =
-            opening.and_then(|(_, rest)| rest.trim_start_matches('-').split_whitespace().next())
-        {
-            lines.find(|line| line.trim() == end.trim_matches(['"', '\'']));
+        if let Some(delimiter) = here_document_delimiter(line) {
+            // Skip the lines up to and including the delimiter.
+            lines.find(|line| line.trim() == delimiter);
         }
     }
     kept.join("\n").replace("\\\n", " ")
 }
 
-/// The script cut at each operator outside quotes, without its comments, up to the `end` of a
-/// substitution.
-fn commands(letters: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<String> {
-    let mut all = Vec::new();
+/// Returns `END` for a line that contains `<<END`, `<<-END` or `<<'END'`.
+fn here_document_delimiter(line: &str) -> Option<&str> {
+    let (_, rest) = line.split_once("<<")?;
+    let is_here_string = rest.starts_with('<');
+    if is_here_string {
+        return None;
+    }
+
+    let word = rest.trim_start_matches('-').split_whitespace().next()?;
+    Some(word.trim_matches(['"', '\'']))
+}
+
+/// Splits a script into commands at each operator outside quotes, and drops its comments.
+///
+/// The function calls itself for a subshell or a command substitution, with the character that
+/// closes it as `end`. The commands of a substitution are listed separately, and a placeholder
+/// replaces them in the surrounding command.
+fn split_commands(chars: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<String> {
+    let may_nest = depth < MAX_DEPTH;
+    let mut commands = Vec::new();
     let mut command = String::new();
-    let mut quote = None;
-    while let Some(letter) = letters.next() {
+    let mut open_quote = None;
+
+    while let Some(character) = chars.next() {
         let follows_dollar = command.ends_with('$') && !command.ends_with("\\$");
-        match (letter, quote) {
-            ('\\', None | Some('"')) => command.extend([letter].into_iter().chain(letters.next())),
-            (_, None) if Some(letter) == end => break,
-            ('(' | '`', None | Some('"'))
-                if depth < DEEPEST && (letter == '`' || follows_dollar) =>
-            {
-                let is_arithmetic = letters.as_str().starts_with('(');
-                let inner =
-                    commands(letters, Some(if letter == '`' { '`' } else { ')' }), depth + 1);
-                all.extend(inner.into_iter().filter(|_| !is_arithmetic));
-                command.push_str(if letter == '`' { "$…" } else { "…" });
+        let opens_substitution = character == '`' || (character == '(' && follows_dollar);
+
+        match (character, open_quote) {
+            // A backslash escapes the next character.
+            ('\\', None | Some('"')) => {
+                command.push(character);
+                command.extend(chars.next());
             }
-            ('(', None) if depth < DEEPEST => {
-                all.push(std::mem::take(&mut command));
-                all.extend(commands(letters, Some(')'), depth + 1));
+            (_, None) if Some(character) == end => break,
+            (_, None | Some('"')) if opens_substitution && may_nest => {
+                let (closing, placeholder) = match character {
+                    '`' => ('`', "$…"),
+                    _ => (')', "…"),
+                };
+                let is_arithmetic = chars.as_str().starts_with('(');
+                let inner_commands = split_commands(chars, Some(closing), depth + 1);
+                if !is_arithmetic {
+                    commands.extend(inner_commands);
+                }
+                command.push_str(placeholder);
             }
+            // A subshell.
+            ('(', None) if may_nest => {
+                commands.push(std::mem::take(&mut command));
+                commands.extend(split_commands(chars, Some(')'), depth + 1));
+            }
+            // A comment: skip the rest of the line.
             ('#', None) if command.is_empty() || command.ends_with(' ') => {
-                letters.find(|letter| *letter == '\n');
-                all.push(std::mem::take(&mut command));
+                chars.find(|skipped| *skipped == '\n');
+                commands.push(std::mem::take(&mut command));
             }
             ('\n' | ';' | '|' | '&' | '(' | ')' | '`', None) => {
-                all.push(std::mem::take(&mut command));
+                commands.push(std::mem::take(&mut command));
             }
-            ('"' | '\'', _) if quote.is_none_or(|open| open == letter) => {
-                quote = quote.xor(Some(letter));
-                command.push(letter);
+            ('"' | '\'', None) => {
+                open_quote = Some(character);
+                command.push(character);
             }
-            _ => command.push(letter),
+            (_, Some(quote)) if character == quote => {
+                open_quote = None;
+                command.push(character);
+            }
+            _ => command.push(character),
         }
     }
-    all.push(command);
-    all
+
+    commands.push(command);
+    commands
 }
 
 #[cfg(test)]

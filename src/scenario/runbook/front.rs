@@ -1,5 +1,5 @@
-//! A `kubectl` for a person: a runbook's own, at a path that can be called from any terminal of
-//! this machine.
+//! Offers the built-in `kubectl` outside a runbook, at a path that the user can call from any
+//! terminal of this machine. `verify --keep` prints that path.
 
 use super::{RunbookError, scope::Scope, server::Server};
 use crate::{manifest::LoadOptions, targets::Target};
@@ -8,39 +8,42 @@ use std::{
     sync::Arc,
 };
 
-/// Speaks to one target for its callers; gone, with its directory, when dropped.
+/// A `kubectl` that acts on one target. Dropping it stops its server and removes its directory.
 pub struct Front {
     server: Server,
 }
 
 impl Front {
-    /// Opens one in a new directory within `room`, whose name begins with `name`.
+    /// Creates the `kubectl` in a new directory under `parent_dir`. The directory's name starts
+    /// with `name`.
     ///
     /// # Errors
-    /// [`RunbookError::NoRoom`] when the directory or the socket in it cannot be made.
+    /// [`RunbookError::NoRoom`] if the directory or the socket in it cannot be created.
     pub async fn open(
         target: Arc<dyn Target>,
-        room: &Path,
+        parent_dir: &Path,
         name: &str,
     ) -> Result<Self, RunbookError> {
-        Self::open_with(target, room, name, LoadOptions::of_library()).await
+        Self::open_with(target, parent_dir, name, LoadOptions::of_library()).await
     }
 
-    /// The same with the options by which `kubectl apply -k` reads manifests.
+    /// Like [`Self::open`], with the options that `kubectl apply -k` uses to load manifests.
     pub(crate) async fn open_with(
         target: Arc<dyn Target>,
-        room: &Path,
+        parent_dir: &Path,
         name: &str,
         options: LoadOptions,
     ) -> Result<Self, RunbookError> {
-        let no_room = |cause| RunbookError::NoRoom { room: room.to_owned(), cause };
-        let program = std::env::current_exe().map_err(no_room)?;
+        let setup_error = |cause| RunbookError::NoRoom { room: parent_dir.to_owned(), cause };
+
+        let program = std::env::current_exe().map_err(setup_error)?;
         let scope = Scope { is_on_this_machine: true, ..Scope::without_manifests(options) };
-        let server = Server::start(target, room, name, &program, scope).await.map_err(no_room)?;
+        let server =
+            Server::start(target, parent_dir, name, &program, scope).await.map_err(setup_error)?;
         Ok(Self { server })
     }
 
-    /// The program to call; its path is all that it needs to know its target.
+    /// Returns the path of the program. The program finds its target from this path alone.
     #[must_use]
     pub fn kubectl(&self) -> PathBuf {
         self.server.file("bin/kubectl")

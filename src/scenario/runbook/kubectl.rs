@@ -1,14 +1,17 @@
-//! The program behind `kubectl` and the other tools in a runbook, and of what `verify --keep`
-//! keeps: hands its arguments to the harness and shows what comes back.
+//! The client that runs when a runbook calls `kubectl` or another built-in tool, or when a user
+//! calls the `kubectl` of `verify --keep`. It sends its arguments to the harness and prints the
+//! answer.
 //!
-//! It understands nothing itself, so that parsing, printing and refusing are in one place.
+//! The client does not interpret the arguments, so that parsing, formatting and refusing are all
+//! done in the harness.
 
 use super::{
     tools::Tool,
-    wire::{self, Header, SOCKET, SOCKET_FILE, Tag},
+    wire::{self, HEAD_LENGTH, Header, SOCKET, SOCKET_FILE, Tag},
 };
 use nix::sys::stat::{Mode, umask};
 use std::{
+    collections::BTreeMap,
     env,
     ffi::OsString,
     fs::File,
@@ -19,97 +22,140 @@ use std::{
     thread,
 };
 
-/// What a shell reports of a program that wrote to a closed pipe: 128 + SIGPIPE, as the real
-/// `kubectl` ends.
+/// The exit code after writing to a closed pipe: 128 + SIGPIPE, which is what a shell reports for
+/// the real `kubectl`.
 const CLOSED_PIPE: u8 = 141;
+/// A socket's path may have at most 107 bytes. Paths of this length or more are shortened.
+const LONG_SOCKET_PATH: usize = 100;
+const INPUT_BUFFER_SIZE: usize = 64 * 1024;
+const INVALID_FRAME: &str = "the harness sent what is no frame";
 
 /// Whether this program was started under the name of a runbook's tool, such as `kubectl`.
 #[must_use]
 pub fn is_called() -> bool {
-    Tool::named(&own_name()).is_some()
+    Tool::named(&program_name()).is_some()
 }
 
-fn own_name() -> String {
+/// Returns the file name by which this program was called.
+fn program_name() -> String {
     let path = PathBuf::from(env::args_os().next().unwrap_or_default());
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Carries out one call and ends as it ended.
+/// Forwards this process's command line to the harness, and returns the call's exit code.
 #[must_use]
 pub fn main() -> ExitCode {
-    match call() {
+    match forward_call() {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
-            let _unheard = writeln!(io::stderr(), "error: {error}");
+            let _ = writeln!(io::stderr(), "error: {error}");
             ExitCode::FAILURE
         }
     }
 }
 
-/// Gives the call's exit code, or a message for the user.
-fn call() -> Result<u8, String> {
-    let program = own_name();
-    let outside = || {
-        format!(
+/// Returns the call's exit code, or an error message for the user.
+fn forward_call() -> Result<u8, String> {
+    let program = program_name();
+    let Some(socket) = find_socket() else {
+        return Err(format!(
             "this {program} is redis-conformance and works in its runbooks only ({SOCKET} is not \
              set), or by the whole path that `verify --keep` prints"
-        )
+        ));
     };
-    let broken_off =
-        |error: io::Error| format!("the harness broke off before this call was done: {error}");
-    let no_frame = || String::from("the harness sent what is no frame");
-    let socket = beside().or_else(|| env::var_os(SOCKET).map(PathBuf::from)).ok_or_else(outside)?;
-    let text = |word: OsString| {
-        word.into_string().map_err(|word| format!("an argument is no UTF-8: {word:?}"))
-    };
-    let argv = env::args_os().skip(1).map(text).collect::<Result<_, _>>()?;
-    let mask = umask(Mode::empty());
-    umask(mask);
-    let cwd =
-        env::current_dir().map_err(|error| format!("the working directory is gone: {error}"))?;
-    let variables = env::vars_os()
-        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
-        .collect();
-    let header = Header { program, argv, cwd, umask: mask.bits() as u32, variables };
-    let mut line = serde_json::to_vec(&header).map_err(|error| broken_off(error.into()))?;
+
+    let header = describe_call(program)?;
+    let mut line = serde_json::to_vec(&header).map_err(connection_lost)?;
     line.push(b'\n');
+
     let mut stream = connect(&socket)
         .map_err(|error| format!("the harness does not answer at {}: {error}", socket.display()))?;
-    stream.write_all(&line).map_err(broken_off)?;
+    stream.write_all(&line).map_err(connection_lost)?;
+    handle_frames(&mut stream)
+}
+
+/// Collects this process's arguments, umask, working directory and environment.
+fn describe_call(program: String) -> Result<Header, String> {
+    let argv = env::args_os().skip(1).map(utf8_argument).collect::<Result<_, _>>()?;
+
+    // The umask can be read only by setting it, so set it back at once.
+    let mask = umask(Mode::empty());
+    umask(mask);
+
+    let cwd =
+        env::current_dir().map_err(|error| format!("the working directory is gone: {error}"))?;
+    Ok(Header { program, argv, cwd, umask: mask.bits() as u32, variables: utf8_variables() })
+}
+
+fn utf8_argument(argument: OsString) -> Result<String, String> {
+    argument.into_string().map_err(|argument| format!("an argument is no UTF-8: {argument:?}"))
+}
+
+/// Returns the environment variables whose name and value are valid UTF-8.
+fn utf8_variables() -> BTreeMap<String, String> {
+    let mut variables = BTreeMap::new();
+    for (name, value) in env::vars_os() {
+        if let (Ok(name), Ok(value)) = (name.into_string(), value.into_string()) {
+            variables.insert(name, value);
+        }
+    }
+    variables
+}
+
+/// Acts on each frame from the harness until the exit code arrives, and returns that code.
+fn handle_frames(stream: &mut UnixStream) -> Result<u8, String> {
     loop {
-        let mut head = [0; 5];
-        stream.read_exact(&mut head).map_err(broken_off)?;
-        let (tag, length) = wire::read_head(head).ok_or_else(no_frame)?;
+        let mut head = [0; HEAD_LENGTH];
+        stream.read_exact(&mut head).map_err(connection_lost)?;
+        let (tag, length) = wire::read_head(head).ok_or(INVALID_FRAME)?;
         let mut content = vec![0; length];
-        stream.read_exact(&mut content).map_err(broken_off)?;
-        let shown = match tag {
+        stream.read_exact(&mut content).map_err(connection_lost)?;
+
+        let handled = match tag {
             Tag::Out => io::stdout().write_all(&content).and_then(|()| io::stdout().flush()),
             Tag::Err => io::stderr().write_all(&content),
-            Tag::WantInput => stream.try_clone().map(send_input),
-            Tag::Exit => return content.first().copied().ok_or_else(no_frame),
-            Tag::Input => return Err(no_frame()),
+            Tag::WantInput => stream.try_clone().map(send_input_in_background),
+            Tag::Exit => return content.first().copied().ok_or_else(|| INVALID_FRAME.to_owned()),
+            Tag::Input => return Err(INVALID_FRAME.to_owned()),
         };
-        match shown {
+        match handled {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(CLOSED_PIPE),
-            Err(error) => return Err(broken_off(error)),
+            Err(error) => return Err(connection_lost(error)),
         }
     }
 }
 
-/// The socket above the directory of the file that was called by its path: a person's terminal
-/// needs no environment, and none of another target leads astray.
-fn beside() -> Option<PathBuf> {
-    let called = PathBuf::from(env::args_os().next()?);
-    let bin = called.parent().filter(|bin| !bin.as_os_str().is_empty())?;
-    Some(bin.join("..").join(SOCKET_FILE)).filter(|socket| socket.exists())
+fn connection_lost(error: impl Into<io::Error>) -> String {
+    let error: io::Error = error.into();
+    format!("the harness broke off before this call was done: {error}")
 }
 
-/// A socket's path may have 107 bytes only; a longer one is reached through its open directory.
+/// Returns the path of the harness's socket.
+///
+/// The socket near the program takes precedence over the environment variable. A user's terminal
+/// thus needs no variable, and one left over from another target cannot redirect the call.
+fn find_socket() -> Option<PathBuf> {
+    socket_near_program().or_else(|| env::var_os(SOCKET).map(PathBuf::from))
+}
+
+/// If this program was called as `DIR/bin/NAME`, returns the socket in `DIR`, if there is one.
+fn socket_near_program() -> Option<PathBuf> {
+    let called_as = PathBuf::from(env::args_os().next()?);
+    let bin = called_as.parent().filter(|bin| !bin.as_os_str().is_empty())?;
+    let socket = bin.join("..").join(SOCKET_FILE);
+    socket.exists().then_some(socket)
+}
+
+/// Returns a path to the socket that is short enough to bind or connect to.
+///
+/// A long path is replaced by one that goes through a file descriptor of the socket's directory.
+/// That open directory is returned too, and must be kept for as long as the path is used.
 pub(super) fn short_path(socket: &Path) -> io::Result<(PathBuf, Option<File>)> {
-    if socket.as_os_str().len() < 100 {
+    if socket.as_os_str().len() < LONG_SOCKET_PATH {
         return Ok((socket.to_owned(), None));
     }
+
     let (Some(directory), Some(name)) = (socket.parent(), socket.file_name()) else {
         return Err(io::ErrorKind::InvalidFilename.into());
     };
@@ -119,21 +165,24 @@ pub(super) fn short_path(socket: &Path) -> io::Result<(PathBuf, Option<File>)> {
 }
 
 fn connect(socket: &Path) -> io::Result<UnixStream> {
-    let (path, _directory) = short_path(socket)?;
+    let (path, _open_directory) = short_path(socket)?;
     UnixStream::connect(path)
 }
 
-/// Sends standard input in a thread of its own: the answer may be over before the input is.
-fn send_input(mut stream: UnixStream) {
-    thread::spawn(move || -> io::Result<()> {
-        let mut piece = vec![0; 64 * 1024];
-        loop {
-            let length = io::stdin().read(&mut piece)?;
-            stream.write_all(&wire::head(Tag::Input, length))?;
-            stream.write_all(&piece[..length])?;
-            if length == 0 {
-                return Ok(());
-            }
+/// Sends standard input from another thread, because the call may finish before the input ends.
+fn send_input_in_background(mut stream: UnixStream) {
+    thread::spawn(move || send_input(&mut stream));
+}
+
+/// Sends standard input in frames. The last frame is empty.
+fn send_input(stream: &mut UnixStream) -> io::Result<()> {
+    let mut buffer = vec![0; INPUT_BUFFER_SIZE];
+    loop {
+        let length = io::stdin().read(&mut buffer)?;
+        stream.write_all(&wire::head(Tag::Input, length))?;
+        stream.write_all(&buffer[..length])?;
+        if length == 0 {
+            return Ok(());
         }
-    });
+    }
 }

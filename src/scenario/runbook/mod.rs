@@ -1,7 +1,10 @@
 //! Runs runbooks as written: blocks of Markdown under bash, with a `kubectl` and a `docker` on
 //! their PATH that map to the target's verbs.
 //!
-//! It judges nothing: what a block printed and how it ended goes back to the step that asked.
+//! Each of these tools is a link to this program. It forwards its arguments over a Unix socket to
+//! the harness, the process that runs the scenario, and the harness runs the command on the target.
+//!
+//! This module gives no verdict. It returns a block's output and exit status to the calling step.
 
 mod blocks;
 mod calls;

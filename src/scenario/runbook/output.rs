@@ -1,37 +1,38 @@
-//! Output that cannot grow without bound: its beginning, its end, and how much was left out
-//! between.
+//! A buffer of limited size for a program's output. It keeps the beginning and the end, and counts
+//! the bytes that it drops in between.
 
 use std::collections::VecDeque;
 
-/// Bytes kept of the beginning, and again of the end.
-const KEPT: usize = 256 * 1024;
-/// Ends the line that stands for the middle.
+/// The number of bytes kept at each end.
+const BYTES_PER_END: usize = 256 * 1024;
+/// The end of the line that replaces the dropped bytes.
 pub(crate) const LEFT_OUT: &str = " bytes left out here]\n";
 
-/// Keeps both ends of what is written to it.
+/// Keeps the first and the last bytes that are written to it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bounded {
     beginning: Vec<u8>,
     end: VecDeque<u8>,
-    left_out: usize,
+    dropped_bytes: usize,
 }
 
 impl Bounded {
-    /// Takes more.
     pub(super) fn write(&mut self, bytes: &[u8]) {
-        let (first, rest) = bytes.split_at(bytes.len().min(KEPT - self.beginning.len()));
+        let free_at_beginning = BYTES_PER_END - self.beginning.len();
+        let (first, rest) = bytes.split_at(bytes.len().min(free_at_beginning));
         self.beginning.extend_from_slice(first);
         self.end.extend(rest);
-        let over = self.end.len().saturating_sub(KEPT);
-        self.end.drain(..over);
-        self.left_out += over;
+
+        let excess = self.end.len().saturating_sub(BYTES_PER_END);
+        self.end.drain(..excess);
+        self.dropped_bytes += excess;
     }
 
-    /// What was kept; a cut is declared in a line of its own.
+    /// Returns the kept output. If bytes were dropped, a line in their place says how many.
     pub(super) fn text(&self) -> String {
         let mut bytes = self.beginning.clone();
-        if self.left_out > 0 {
-            bytes.extend_from_slice(format!("\n[{}{LEFT_OUT}", self.left_out).as_bytes());
+        if self.dropped_bytes > 0 {
+            bytes.extend_from_slice(format!("\n[{}{LEFT_OUT}", self.dropped_bytes).as_bytes());
         }
         bytes.extend(&self.end);
         String::from_utf8_lossy(&bytes).into_owned()
@@ -55,11 +56,14 @@ mod tests {
         let mut output = Bounded::default();
         output.write(b"begin");
         for _ in 0..10 {
-            output.write(&vec![b'.'; KEPT / 2]);
+            output.write(&vec![b'.'; BYTES_PER_END / 2]);
         }
         output.write(b"end");
         let text = output.text();
         assert!(text.starts_with("begin") && text.ends_with("end"));
-        assert!(text.contains(&format!("[{} bytes left out here]", 5 * KEPT + 8 - 2 * KEPT)));
+        assert!(text.contains(&format!(
+            "[{} bytes left out here]",
+            5 * BYTES_PER_END + 8 - 2 * BYTES_PER_END
+        )));
     }
 }

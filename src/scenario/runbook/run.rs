@@ -1,4 +1,5 @@
-//! Runs one block under bash, with our tools first on its PATH.
+//! Runs one block of a runbook under bash, with the built-in tools first on its PATH, and collects
+//! its output.
 
 use super::{
     blocks::Block,
@@ -31,42 +32,43 @@ use tokio::{
     time::timeout,
 };
 
-/// Between SIGTERM and SIGKILL for a block that ran out of time, and for output that is still on
-/// its way.
+/// The time between SIGTERM and SIGKILL for a block that timed out. It is also how long we wait for
+/// remaining output.
 const GRACE: Duration = Duration::from_secs(1);
-/// A runbook that reaches another kubectl than ours, by its full path, must not find the user's own
-/// cluster.
+/// The value of `KUBECONFIG`. A runbook that calls a real `kubectl` by its full path must not find
+/// the user's own cluster.
 const NO_CLUSTER: &str = "/dev/null";
-/// Why a block has no verdict if a real client has connected to the address that it was given.
-const REAL_CLIENT: &str = "a program of this machine tried to reach Docker or a cluster and was \
-                           refused; call `docker` and `kubectl` by these names, which act on the \
-                           scenario";
-/// Where the block's own shell is to note the line that failed.
-const FAILED_LINE: &str = "REDIS_CONFORMANCE_FAILED_LINE";
+/// The reason that a block has no verdict if a real Docker or Kubernetes client tried to connect.
+const REAL_CLIENT_MESSAGE: &str = "a program of this machine tried to reach Docker or a cluster \
+                                   and was refused; call `docker` and `kubectl` by these names, \
+                                   which act on the scenario";
+/// The environment variable that names the file to which bash writes the number of a failed line.
+const FAILED_LINE_VARIABLE: &str = "REDIS_CONFORMANCE_FAILED_LINE";
+const READ_BUFFER_SIZE: usize = 16 * 1024;
 
-/// Why a block could not be run at all; a block that fails is no error.
+/// The reason that a block could not be run at all. A block that runs and fails is not an error.
 #[derive(Debug, thiserror::Error)]
 pub enum RunbookError {
-    /// There is no bash.
+    /// Bash is not on the PATH.
     #[error("runbooks need bash, and none is on the PATH: install it")]
     NoBash(#[source] which::Error),
-    /// The directory for the socket cannot be made.
+    /// The directory for the socket cannot be created.
     #[error("cannot prepare a runbook's directory in {}", room.display())]
     NoRoom {
-        /// Where.
+        /// The parent of that directory.
         room: PathBuf,
-        /// Why.
+        /// The I/O error.
         #[source]
         cause: io::Error,
     },
-    /// The shell cannot be started or followed.
+    /// The shell cannot be started or waited for.
     #[error("cannot run the block at {block} in {}", directory.display())]
     NoShell {
-        /// Which block.
+        /// The location of the block.
         block: String,
         /// Its working directory.
         directory: PathBuf,
-        /// Why.
+        /// The I/O error.
         #[source]
         cause: io::Error,
     },
@@ -75,11 +77,11 @@ pub enum RunbookError {
 /// How a block ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// With this exit code.
+    /// It exited with this code.
     Code(i32),
-    /// By this signal.
+    /// It was killed by this signal.
     Signal(i32),
-    /// We ended it after this limit.
+    /// It was stopped after this timeout.
     OutOfTime(Duration),
 }
 
@@ -93,103 +95,109 @@ impl fmt::Display for Ended {
     }
 }
 
-/// What came of a block.
+/// The result of running a block.
 #[derive(Clone, Debug)]
 pub struct RunbookOutput {
-    /// How it ended.
+    /// How the block ended.
     pub ended: Ended,
-    /// Its standard output; the middle of a long one is left out, and that is said in it.
+    /// Its standard output. If that is long, a note replaces the middle.
     pub stdout: String,
-    /// Its standard error, bounded as well.
+    /// Its standard error, shortened in the same way.
     pub stderr: String,
-    /// The line of the Markdown file whose command ended it.
+    /// The line of the Markdown file whose command failed. `None` if the block succeeded or the
+    /// line is unknown.
     pub failed_line: Option<u64>,
     /// How long it took.
     pub took: Duration,
-    /// Each call of `kubectl`, in the order of their ends.
+    /// The calls of built-in tools such as `kubectl`, in the order in which they finished.
     pub calls: Vec<KubectlCall>,
-    /// What was changed in the block before it ran, one sentence each.
+    /// One sentence for each edit made to the block before it ran.
     pub edits: Vec<String>,
-    /// The refusal of a program that is not built in.
+    /// Set if a real Docker or Kubernetes client tried to connect and was refused.
     refusal: Option<Trouble>,
 }
 
 impl RunbookOutput {
-    /// Whether the block did all it wanted.
+    /// Whether the block exited with code 0.
     #[must_use]
     pub fn succeeded(&self) -> bool {
         self.ended == Ended::Code(0)
     }
 
-    /// All of it as text for the evidence: how it ended, what was changed, both streams, and each
-    /// call of `kubectl`.
+    /// Returns the result as text for the evidence: how the block ended, its edits, both output
+    /// streams, and each call of `kubectl`.
     #[must_use]
     pub fn transcript(&self) -> String {
-        let lines = |title: &str, text: &str| {
-            if text.is_empty() {
-                String::new()
-            } else {
-                format!("--- {title}\n{}\n", text.trim_end())
-            }
+        let at_line = match self.failed_line {
+            Some(line) => format!(" at line {line}"),
+            None => String::new(),
         };
+        let mut transcript = format!("{}{at_line} after {:.1?}\n", self.ended, self.took);
+
         let calls: Vec<_> = self.calls.iter().map(ToString::to_string).collect();
-        let failed = self.failed_line.map_or_else(String::new, |line| format!(" at line {line}"));
-        let end = format!("{}{failed} after {:.1?}\n", self.ended, self.took);
-        let parts = [
+        let sections = [
             ("changed", self.edits.join("\n")),
             ("stdout", self.stdout.clone()),
             ("stderr", self.stderr.clone()),
             ("kubectl", calls.join("\n")),
         ];
-        parts.iter().fold(end, |text, (title, part)| text + &lines(title, part))
+        for (title, text) in sections {
+            if !text.is_empty() {
+                transcript.push_str(&format!("--- {title}\n{}\n", text.trim_end()));
+            }
+        }
+        transcript
     }
 
-    /// The first call whose failure is not the runbook's fault.
+    /// Returns the first failure that is not the runbook's fault.
     #[must_use]
     pub fn trouble(&self) -> Option<&Trouble> {
         self.calls.iter().find_map(|call| call.trouble.as_ref()).or(self.refusal.as_ref())
     }
 }
 
-/// Runs blocks.
+/// Runs the blocks of a runbook.
 #[derive(Clone, Debug)]
 pub struct Runbook {
-    room: PathBuf,
+    /// Each block gets a directory in here, for its socket and its tools.
+    parent_dir: PathBuf,
+    /// The executable that acts as `kubectl` and the other built-in tools.
     program: PathBuf,
     scope: Scope,
 }
 
 impl Runbook {
-    /// Runs blocks with this very program as their `kubectl`; sockets are made in `room`, which
-    /// should lie on a local file system.
+    /// Creates a runner that uses the current executable as `kubectl`. It creates its sockets
+    /// under `parent_dir`, which should be on a local file system.
     ///
     /// # Errors
-    /// [`RunbookError::NoRoom`] where this program's path cannot be found.
-    pub fn new(room: impl Into<PathBuf>) -> Result<Self, RunbookError> {
-        Self::within(room.into(), Scope::without_manifests(LoadOptions::of_library()))
+    /// [`RunbookError::NoRoom`] if the path of the current executable cannot be found.
+    pub fn new(parent_dir: impl Into<PathBuf>) -> Result<Self, RunbookError> {
+        Self::within(parent_dir.into(), Scope::without_manifests(LoadOptions::of_library()))
     }
 
-    /// The same for the blocks of a scenario.
-    pub(crate) fn within(room: PathBuf, scope: Scope) -> Result<Self, RunbookError> {
+    /// Like [`Self::new`], for the blocks of a scenario.
+    pub(crate) fn within(parent_dir: PathBuf, scope: Scope) -> Result<Self, RunbookError> {
         let program = std::env::current_exe()
-            .map_err(|cause| RunbookError::NoRoom { room: room.clone(), cause })?;
-        Ok(Self { room, program, scope })
+            .map_err(|cause| RunbookError::NoRoom { room: parent_dir.clone(), cause })?;
+        Ok(Self { parent_dir, program, scope })
     }
 
-    /// Takes another program as `kubectl`.
+    /// Uses another program as `kubectl`.
     #[must_use]
     pub fn with_program(mut self, program: impl Into<PathBuf>) -> Self {
         self.program = program.into();
         self
     }
 
-    /// Runs a block with `bash -euo pipefail` in a directory, ends all its processes at its end or
-    /// after `limit`, and gives what came of it.
+    /// Runs a block with `bash -euo pipefail` in `directory`, and returns the result.
     ///
-    /// When the future is dropped, its processes are ended too.
+    /// All of the block's processes are killed when it ends, when `limit` has passed, or when the
+    /// future is dropped.
     ///
     /// # Errors
-    /// [`RunbookError`] where it could not be run; that a block fails is an output.
+    /// [`RunbookError`] if the block could not be run. A block that fails is reported in the
+    /// output.
     pub async fn run(
         &self,
         block: &Block,
@@ -198,85 +206,103 @@ impl Runbook {
         env: &BTreeMap<String, String>,
         limit: Duration,
     ) -> Result<RunbookOutput, RunbookError> {
-        let bash = which::which("bash").map_err(RunbookError::NoBash)?;
-        let no_room = |cause| RunbookError::NoRoom { room: self.room.clone(), cause };
-        let no_shell = |cause| RunbookError::NoShell {
+        let setup_error = |cause| RunbookError::NoRoom { room: self.parent_dir.clone(), cause };
+        let shell_error = |cause| RunbookError::NoShell {
             block: block.place.to_string(),
             directory: directory.to_owned(),
             cause,
         };
+
+        let bash = which::which("bash").map_err(RunbookError::NoBash)?;
         let scope = Scope { variables: env.clone(), ..self.scope.clone() };
-        let server = Server::start(target, &self.room, "runbook", &self.program, scope)
+        let server = Server::start(target, &self.parent_dir, "runbook", &self.program, scope)
             .await
-            .map_err(no_room)?;
-        let failed_line = server.file("failed-line");
-        let begun = Instant::now();
-        let mut command = Command::new(bash);
-        command.args(["-euo", "pipefail", "-c", &script(block)]).arg(&*block.place.file);
-        command
-            .env_remove("BASH_ENV")
-            .env("KUBECONFIG", NO_CLUSTER)
-            .envs(env)
-            .env("PATH", path_with(&server.file("bin")));
-        command
-            .env(SOCKET, server.file(SOCKET_FILE))
-            .env(FAILED_LINE, &failed_line)
-            .current_dir(directory);
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0)
-            .kill_on_drop(true);
-        let isolation = match self.scope.is_on_this_machine {
-            true => None,
-            false => Some(Isolation::of(&mut command, &server).await.map_err(no_room)?),
+            .map_err(setup_error)?;
+        let failed_line_file = server.file("failed-line");
+
+        let started = Instant::now();
+        let mut command = bash_command(&bash, block, env, &server);
+        command.env(FAILED_LINE_VARIABLE, &failed_line_file).current_dir(directory);
+        let isolation = if self.scope.is_on_this_machine {
+            None
+        } else {
+            Some(Isolation::of(&mut command, &server).await.map_err(setup_error)?)
         };
-        let spawned = match &isolation {
-            Some(isolation) => {
-                isolation.spawn(&mut command, &self.program, &self.scope.set.bound_data_folders())
-            }
-            None => command.spawn(),
-        };
-        let mut child = spawned.map_err(no_shell)?;
-        let group = Group::of(&child);
+        let mut child = self.spawn(&mut command, isolation.as_ref()).map_err(shell_error)?;
+        let group = BlockProcesses::led_by(&child);
+
         let mut readers = JoinSet::new();
-        let stdout = child.stdout.take().map(|stream| keep(&mut readers, stream));
-        let stderr = child.stderr.take().map(|stream| keep(&mut readers, stream));
-        let ended = wait(&mut child, &group, limit).await.map_err(no_shell)?;
+        let stdout = child.stdout.take().map(|stream| capture(&mut readers, stream));
+        let stderr = child.stderr.take().map(|stream| capture(&mut readers, stream));
+        let ended = wait_or_kill(&mut child, &group, limit).await.map_err(shell_error)?;
         drop(group);
-        // What has left the group may hold the streams open for ever; what it writes is not waited
-        // for.
-        let _all_read =
-            timeout(GRACE, async { while readers.join_next().await.is_some() {} }).await;
-        let failed_line = tokio::fs::read_to_string(failed_line)
-            .await
-            .ok()
-            .and_then(|line| line.trim().parse().ok());
+        wait_for_remaining_output(&mut readers).await;
+
+        let last_failed_line = read_line_number(&failed_line_file).await;
+        let was_refused = isolation.as_ref().is_some_and(Isolation::has_refused);
         Ok(RunbookOutput {
             ended,
-            stdout: text(stdout),
-            stderr: text(stderr),
-            failed_line: failed_line.filter(|_| ended != Ended::Code(0)),
-            took: begun.elapsed(),
+            stdout: captured_text(stdout),
+            stderr: captured_text(stderr),
+            failed_line: if ended == Ended::Code(0) { None } else { last_failed_line },
+            took: started.elapsed(),
             calls: server.calls(),
             edits: block.edits.clone(),
-            refusal: isolation
-                .filter(Isolation::has_refused)
-                .map(|_| Trouble::Broken(REAL_CLIENT.into())),
+            refusal: was_refused.then(|| Trouble::Broken(REAL_CLIENT_MESSAGE.into())),
         })
+    }
+
+    fn spawn(&self, command: &mut Command, isolation: Option<&Isolation>) -> io::Result<Child> {
+        match isolation {
+            Some(isolation) => {
+                isolation.spawn(command, &self.program, &self.scope.set.bound_data_folders())
+            }
+            None => command.spawn(),
+        }
     }
 }
 
-/// The block, moved down so that bash counts the lines of the Markdown file; on the empty line
-/// before it a trap notes the line that fails.
-fn script(block: &Block) -> String {
-    let trap = format!("trap 'echo \"$LINENO\" > \"${FAILED_LINE}\"' ERR");
-    let above = usize::try_from(block.place.line).unwrap_or(1).saturating_sub(2);
-    format!("{}{trap}\n{}", "\n".repeat(above), block.text)
+/// Builds the command that runs the block in a process group of its own.
+fn bash_command(
+    bash: &Path,
+    block: &Block,
+    env: &BTreeMap<String, String>,
+    server: &Server,
+) -> Command {
+    let mut command = Command::new(bash);
+    // The argument after the script becomes `$0`, which bash names in its error messages.
+    command.args(["-euo", "pipefail", "-c", &script(block)]).arg(&*block.place.file);
+    command
+        .env_remove("BASH_ENV")
+        .env("KUBECONFIG", NO_CLUSTER)
+        .envs(env)
+        .env("PATH", path_starting_with(&server.file("bin")))
+        .env(SOCKET, server.file(SOCKET_FILE));
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .process_group(0)
+        .kill_on_drop(true);
+    command
 }
 
-fn path_with(bin: &Path) -> OsString {
+/// Returns the block's text, padded with empty lines so that bash's line numbers are those of the
+/// Markdown file. A trap on the line before the block records the number of a line that fails.
+fn script(block: &Block) -> String {
+    let trap = format!("trap 'echo \"$LINENO\" > \"${FAILED_LINE_VARIABLE}\"' ERR");
+    let lines_before_trap = usize::try_from(block.place.line).unwrap_or(1).saturating_sub(2);
+    format!("{}{trap}\n{}", "\n".repeat(lines_before_trap), block.text)
+}
+
+/// Reads the line number that the trap recorded. Returns `None` if it recorded none.
+async fn read_line_number(file: &Path) -> Option<u64> {
+    let text = tokio::fs::read_to_string(file).await.ok()?;
+    text.trim().parse().ok()
+}
+
+/// Returns this process's PATH with `bin` in front.
+fn path_starting_with(bin: &Path) -> OsString {
     let mut path = OsString::from(bin);
     if let Some(rest) = std::env::var_os("PATH") {
         path.push(":");
@@ -285,34 +311,40 @@ fn path_with(bin: &Path) -> OsString {
     path
 }
 
-/// The processes of a block; killed when dropped.
-struct Group(Option<Pid>);
+/// The process group of a block. Dropping it kills the processes.
+struct BlockProcesses(Option<Pid>);
 
-impl Group {
-    fn of(child: &Child) -> Self {
+impl BlockProcesses {
+    fn led_by(child: &Child) -> Self {
         Self(child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw))
     }
 
     fn signal(&self, signal: Signal) {
         let Some(group) = self.0 else { return };
         match killpg(group, signal) {
-            // Nothing is left of it.
+            // ESRCH: all processes of the group have exited already.
             Ok(()) | Err(Errno::ESRCH) => {}
             Err(error) => tracing::warn!(%group, %error, "a runbook's processes cannot be ended"),
         }
     }
 }
 
-impl Drop for Group {
+impl Drop for BlockProcesses {
     fn drop(&mut self) {
         self.signal(Signal::SIGKILL);
     }
 }
 
-async fn wait(child: &mut Child, group: &Group, limit: Duration) -> io::Result<Ended> {
+/// Waits for the shell to exit. After `limit`, sends its group SIGTERM, and then SIGKILL if needed.
+async fn wait_or_kill(
+    child: &mut Child,
+    group: &BlockProcesses,
+    limit: Duration,
+) -> io::Result<Ended> {
     if let Some(status) = at_most(limit, "the end of the runbook's block", child.wait()).await {
-        return status.map(ended);
+        return status.map(code_or_signal);
     }
+
     group.signal(Signal::SIGTERM);
     if timeout(GRACE, child.wait()).await.is_err() {
         group.signal(Signal::SIGKILL);
@@ -321,34 +353,46 @@ async fn wait(child: &mut Child, group: &Group, limit: Duration) -> io::Result<E
     Ok(Ended::OutOfTime(limit))
 }
 
-fn ended(status: ExitStatus) -> Ended {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => Ended::Code(code),
-        (None, signal) => Ended::Signal(signal.unwrap_or_default()),
+fn code_or_signal(status: ExitStatus) -> Ended {
+    match status.code() {
+        Some(code) => Ended::Code(code),
+        None => Ended::Signal(status.signal().unwrap_or_default()),
     }
 }
 
-type Kept = Arc<Mutex<Bounded>>;
+type SharedOutput = Arc<Mutex<Bounded>>;
 
-/// Keeps what a stream brings, in a task.
-fn keep(readers: &mut JoinSet<()>, mut stream: impl AsyncRead + Unpin + Send + 'static) -> Kept {
-    let kept = Kept::default();
-    let own = Arc::clone(&kept);
-    readers.spawn(async move {
-        let mut piece = vec![0; 16 * 1024];
-        loop {
-            match stream.read(&mut piece).await {
-                Ok(0) => return,
-                Ok(length) => {
-                    own.lock().unwrap_or_else(PoisonError::into_inner).write(&piece[..length]);
-                }
-                Err(error) => return tracing::warn!(%error, "a runbook's output broke off"),
-            }
-        }
-    });
-    kept
+/// Adds a task to `readers` that copies the stream into the returned buffer.
+fn capture(
+    readers: &mut JoinSet<()>,
+    stream: impl AsyncRead + Unpin + Send + 'static,
+) -> SharedOutput {
+    let output = SharedOutput::default();
+    readers.spawn(copy_stream(stream, Arc::clone(&output)));
+    output
 }
 
-fn text(kept: Option<Kept>) -> String {
-    kept.map(|kept| kept.lock().unwrap_or_else(PoisonError::into_inner).text()).unwrap_or_default()
+async fn copy_stream(mut stream: impl AsyncRead + Unpin, output: SharedOutput) {
+    let mut buffer = vec![0; READ_BUFFER_SIZE];
+    loop {
+        match stream.read(&mut buffer).await {
+            Ok(0) => return,
+            Ok(length) => {
+                output.lock().unwrap_or_else(PoisonError::into_inner).write(&buffer[..length]);
+            }
+            Err(error) => return tracing::warn!(%error, "a runbook's output broke off"),
+        }
+    }
+}
+
+/// Waits briefly for the streams to close. A process that has left the block's group may hold them
+/// open forever, so its later output is lost.
+async fn wait_for_remaining_output(readers: &mut JoinSet<()>) {
+    let all_closed = async { while readers.join_next().await.is_some() {} };
+    let _ = timeout(GRACE, all_closed).await;
+}
+
+fn captured_text(output: Option<SharedOutput>) -> String {
+    let Some(output) = output else { return String::new() };
+    output.lock().unwrap_or_else(PoisonError::into_inner).text()
 }

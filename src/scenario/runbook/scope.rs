@@ -1,4 +1,4 @@
-//! What the commands of a block may act on.
+//! Describes the part of a scenario that the commands of a block may act on.
 
 use crate::manifest::{LoadOptions, ManifestSet, ObjectKey};
 use std::{
@@ -6,18 +6,18 @@ use std::{
     sync::Arc,
 };
 
-/// What the built-in tools know of their scenario, besides its target.
+/// The facts about a scenario that the built-in tools need, besides its target.
 #[derive(Clone, Debug)]
 pub(crate) struct Scope {
-    /// How `kubectl apply -k` reads manifests.
+    /// The options that `kubectl apply -k` uses to load manifests.
     pub(crate) options: LoadOptions,
     /// The manifests, in which `docker` finds its services.
     pub(crate) set: Arc<ManifestSet>,
     /// The workloads that the key `start` of the config file leaves out.
     pub(crate) not_started: BTreeSet<ObjectKey>,
-    /// The user asked for the programs of this machine, so only `kubectl` is replaced.
+    /// Whether the user asked for the programs of this machine. If so, only `kubectl` is replaced.
     pub(crate) is_on_this_machine: bool,
-    /// The variables that the step gives to its block.
+    /// The environment variables that the step passes to its block.
     pub(crate) variables: BTreeMap<String, String>,
 }
 

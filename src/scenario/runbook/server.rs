@@ -1,5 +1,5 @@
-//! The harness's side of our `kubectl`: a socket in a directory of its own, one connection a call,
-//! each carried out on the target.
+//! The harness's side of the built-in tools. It listens on a Unix socket in a private directory,
+//! and runs each call of `kubectl` or another tool on the target. Each call is one connection.
 
 use super::{
     kubectl::short_path,
@@ -7,7 +7,7 @@ use super::{
     scope::Scope,
     tools::Tool,
     verbs::{self, Call, Halt, Lifecycle},
-    wire::{self, Header, LONGEST, SOCKET_FILE, Tag},
+    wire::{self, HEAD_LENGTH, Header, LONGEST, SOCKET_FILE, Tag},
 };
 use crate::targets::{Applied, Target, TargetError, Unsupported};
 use std::{
@@ -30,34 +30,39 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
+/// The number of output frames that may wait to be sent to the caller.
+const OUTPUT_QUEUE_LENGTH: usize = 16;
+/// The number of input chunks that may wait for the verb to read them.
+const INPUT_QUEUE_LENGTH: usize = 4;
+
 /// One call of `kubectl`, or of another built-in tool, that a runbook made.
 #[derive(Clone, Debug)]
 pub struct KubectlCall {
     pub(crate) program: String,
-    /// The words after `kubectl`.
+    /// The arguments, without the program's name.
     pub argv: Vec<String>,
-    /// Its exit code; nothing where its caller went away before its end.
+    /// The exit code. `None` if the caller disconnected before the call finished.
     pub code: Option<u8>,
     /// How long it took.
     pub took: Duration,
-    /// What it wrote to standard error; bounded.
+    /// Its standard error. If that is long, a note replaces the middle.
     pub stderr: String,
-    /// Why the runbook cannot be blamed for its end.
+    /// Set if the call failed for a reason that is not the runbook's fault.
     pub trouble: Option<Trouble>,
-    /// What it came to, if it has applied objects.
+    /// The target's report on the objects that the call applied, if it applied any.
     pub applied: Applied,
     pub(crate) lifecycle: Lifecycle,
 }
 
-/// Why a call failed that the document may have right: then the step must not say that the runbook
-/// does not work.
+/// A reason for a call to fail although the runbook may be correct. The step must then not report
+/// that the runbook does not work.
 #[derive(Clone, Debug)]
 pub enum Trouble {
     /// The target lacks a capability.
     Unsupported(Unsupported),
-    /// Our `kubectl` does not know the verb or flag; the words say which.
+    /// The built-in `kubectl` does not support the verb or flag that the string names.
     NotCarriedOut(String),
-    /// The target or this machine does not work, or the call was refused; the reason.
+    /// The target or this machine does not work, or the call was refused. Holds the reason.
     Broken(String),
 }
 
@@ -85,46 +90,52 @@ impl fmt::Display for KubectlCall {
     }
 }
 
-/// Carries out the calls of one runbook, or of a person; ends, with its directory, when dropped.
+/// The finished calls of one server, shared with the tasks that serve them.
+type FinishedCalls = Arc<Mutex<Vec<KubectlCall>>>;
+
+/// Serves the calls of one block, or of a user's terminal. Dropping it stops the calls in progress
+/// and removes its directory.
 pub(super) struct Server {
-    room: PathBuf,
-    calls: Arc<Mutex<Vec<KubectlCall>>>,
-    listening: JoinHandle<()>,
+    directory: PathBuf,
+    calls: FinishedCalls,
+    listener_task: JoinHandle<()>,
 }
 
 impl Server {
-    /// Begins to listen in a new directory within `room`, whose name begins with `name` and where
-    /// each tool in `bin` leads to `program`.
+    /// Starts to listen in a new directory under `parent_dir`, whose name starts with `name`. Its
+    /// subdirectory `bin` has a link to `program` for each tool.
     pub(super) async fn start(
         target: Arc<dyn Target>,
-        room: &Path,
+        parent_dir: &Path,
         name: &str,
         program: &Path,
         scope: Scope,
     ) -> io::Result<Self> {
-        let (room, name, program) = (room.to_owned(), name.to_owned(), program.to_owned());
         let mut tools = Tool::all();
-        tools.retain(|(_, tool)| *tool == Tool::Kubectl || !scope.is_on_this_machine);
-        let prepared =
-            tokio::task::spawn_blocking(move || prepare(&room, &name, &program, &tools)).await;
-        let (room, listener) = prepared.map_err(io::Error::other)??;
-        let calls = Arc::new(Mutex::new(Vec::new()));
-        let listening = tokio::spawn(listen(
-            UnixListener::from_std(listener)?,
-            target,
-            Arc::clone(&calls),
-            scope,
-        ));
-        Ok(Self { room, calls, listening })
+        if scope.is_on_this_machine {
+            tools.retain(|(_, tool)| *tool == Tool::Kubectl);
+        }
+
+        let parent_dir = parent_dir.to_owned();
+        let name = name.to_owned();
+        let program = program.to_owned();
+        let preparation =
+            tokio::task::spawn_blocking(move || prepare(&parent_dir, &name, &program, &tools));
+        let (directory, listener) = preparation.await.map_err(io::Error::other)??;
+        let listener = UnixListener::from_std(listener)?;
+
+        let calls = FinishedCalls::default();
+        let listener_task = tokio::spawn(listen(listener, target, Arc::clone(&calls), scope));
+        Ok(Self { directory, calls, listener_task })
     }
 
-    /// A file of the server, which goes with it: `bin`, which must come first on the PATH, the
-    /// socket for `kubectl`, or one for the run's own use.
+    /// Returns a path in the server's directory: `bin`, which must come first on the PATH, the
+    /// socket, or a temporary file of the caller's choice.
     pub(super) fn file(&self, name: &str) -> PathBuf {
-        self.room.join(name)
+        self.directory.join(name)
     }
 
-    /// The calls that are over, in the order of their ends.
+    /// Returns the finished calls, in the order in which they finished.
     pub(super) fn calls(&self) -> Vec<KubectlCall> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -132,158 +143,205 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.listening.abort();
-        if let Err(error) = fs::remove_dir_all(&self.room) {
-            tracing::warn!(room = %self.room.display(), %error, "a runbook's directory stays behind");
+        self.listener_task.abort();
+        if let Err(error) = fs::remove_dir_all(&self.directory) {
+            let directory = self.directory.display();
+            tracing::warn!(room = %directory, %error, "a runbook's directory stays behind");
         }
     }
 }
 
-/// The directory of one server, and the socket in it; nothing stays behind where it fails.
+/// Creates a server's directory with its links and its socket. Leaves nothing behind on failure.
 fn prepare(
-    room: &Path,
+    parent_dir: &Path,
     name: &str,
     program: &Path,
     tools: &[(String, Tool)],
 ) -> io::Result<(PathBuf, net::UnixListener)> {
-    // A link into nothing would let the next kubectl on the PATH speak, to a cluster that is not
-    // meant.
+    // The program must exist. With a dangling link, the shell would run the next `kubectl` on the
+    // PATH, against the wrong cluster.
     fs::metadata(program)?;
-    let room = own_directory(room, name)?;
-    let bound = fs::create_dir(room.join("bin"))
-        .and_then(|()| {
-            tools.iter().try_for_each(|(name, _)| symlink(program, room.join("bin").join(name)))
-        })
-        .and_then(|()| short_path(&room.join(SOCKET_FILE)))
-        .and_then(|(path, _directory)| net::UnixListener::bind(path));
-    match bound.and_then(|listener| listener.set_nonblocking(true).map(|()| listener)) {
-        Ok(listener) => Ok((room, listener)),
+
+    let directory = create_private_directory(parent_dir, name)?;
+    match link_tools(&directory, program, tools).and_then(|()| bind_socket(&directory)) {
+        Ok(listener) => Ok((directory, listener)),
         Err(error) => {
-            fs::remove_dir_all(&room)?;
+            fs::remove_dir_all(&directory)?;
             Err(error)
         }
     }
 }
 
-/// A new directory that nobody else may enter.
-fn own_directory(room: &Path, name: &str) -> io::Result<PathBuf> {
-    fs::create_dir_all(room)?;
-    let room = room.canonicalize()?;
+/// Creates `NAME-NUMBER` with the first free number. Only the current user may enter it.
+fn create_private_directory(parent_dir: &Path, name: &str) -> io::Result<PathBuf> {
+    fs::create_dir_all(parent_dir)?;
+    let parent_dir = parent_dir.canonicalize()?;
+
     let mut number = 1_u32;
     loop {
-        let own = room.join(format!("{name}-{number}"));
-        match fs::DirBuilder::new().mode(0o700).create(&own) {
+        let directory = parent_dir.join(format!("{name}-{number}"));
+        match fs::DirBuilder::new().mode(0o700).create(&directory) {
+            Ok(()) => return Ok(directory),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-            made => return made.map(|()| own),
+            Err(error) => return Err(error),
         }
     }
 }
 
+fn link_tools(directory: &Path, program: &Path, tools: &[(String, Tool)]) -> io::Result<()> {
+    let bin = directory.join("bin");
+    fs::create_dir(&bin)?;
+    for (name, _) in tools {
+        symlink(program, bin.join(name))?;
+    }
+    Ok(())
+}
+
+fn bind_socket(directory: &Path) -> io::Result<net::UnixListener> {
+    let (path, _open_directory) = short_path(&directory.join(SOCKET_FILE))?;
+    let listener = net::UnixListener::bind(path)?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}
+
+/// Accepts connections forever, and serves each in a task of its own.
 async fn listen(
     listener: UnixListener,
     target: Arc<dyn Target>,
-    calls: Arc<Mutex<Vec<KubectlCall>>>,
+    calls: FinishedCalls,
     scope: Scope,
 ) {
-    // Dropped with this task, and then every call that is under way ends too.
-    let mut serving = JoinSet::new();
+    // The set is dropped with this task, which aborts every call in progress.
+    let mut tasks = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    serving.spawn(serve(stream, Arc::clone(&target), Arc::clone(&calls), scope.clone()));
+                    let target = Arc::clone(&target);
+                    tasks.spawn(serve(stream, target, Arc::clone(&calls), scope.clone()));
                 }
                 Err(error) => tracing::warn!(%error, "a call of kubectl was not accepted"),
             },
-            Some(ended) = serving.join_next() => if let Err(error) = ended {
+            Some(joined) = tasks.join_next() => if let Err(error) = joined {
                 tracing::error!(%error, "a call of kubectl broke off");
             },
         }
     }
 }
 
-async fn serve(
-    stream: UnixStream,
-    target: Arc<dyn Target>,
-    calls: Arc<Mutex<Vec<KubectlCall>>>,
-    scope: Scope,
-) {
+/// Serves one call: reads its header, runs its verb, records it, and sends its exit code.
+async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: FinishedCalls, scope: Scope) {
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
-    let mut line = String::new();
-    let header = match reader.read_line(&mut line).await {
-        Ok(_) => serde_json::from_str::<Header>(&line),
-        Err(error) => return tracing::warn!(%error, "a call of kubectl said nothing"),
-    };
-    let header = match header {
-        Ok(header) => header,
-        Err(error) => return tracing::warn!(%error, "a call of kubectl began with nonsense"),
-    };
-    let begun = Instant::now();
-    let (said, to_say) = mpsc::channel(16);
-    let (pieces, input) = mpsc::channel(4);
-    let mut call = Call {
+    let Some(header) = read_header(&mut reader).await else { return };
+
+    let started = Instant::now();
+    let (output_sender, output_receiver) = mpsc::channel(OUTPUT_QUEUE_LENGTH);
+    let (input_sender, input_receiver) = mpsc::channel(INPUT_QUEUE_LENGTH);
+    let call = Call {
         target,
         cwd: header.cwd,
         umask: header.umask,
         variables: header.variables,
-        said,
-        input,
+        said: output_sender,
+        input: input_receiver,
         applied: Applied::default(),
         lifecycle: Lifecycle::default(),
         scope,
     };
+
+    // Run the verb and send its output. `finished` is `None` if the caller disconnects first.
     let mut stderr = Bounded::default();
-    let ended = tokio::select! {
-        ended = async {
-            let work = async {
-                let result = verbs::carry_out(&mut call, &header.program, &header.argv).await;
-                let effects = (std::mem::take(&mut call.applied), std::mem::take(&mut call.lifecycle));
-                drop(call);
-                (result, effects)
-            };
-            let (result, sent) = tokio::join!(work, send(to_say, writer, &mut stderr));
-            sent.ok().map(|writer| (result, writer))
-        } => ended,
-        () = receive(reader, pieces) => None,
+    let verb = run_verb(call, &header.program, &header.argv);
+    let output = send_output(output_receiver, writer, &mut stderr);
+    let finished = tokio::select! {
+        (outcome, sent) = async { tokio::join!(verb, output) } => {
+            sent.ok().map(|writer| (outcome, writer))
+        }
+        () = receive_input(reader, input_sender) => None,
     };
-    let record = |code, stderr: &Bounded, trouble, (applied, lifecycle)| {
-        let done = KubectlCall {
-            program: header.program,
-            argv: header.argv,
-            code,
-            took: begun.elapsed(),
-            stderr: stderr.text(),
-            trouble,
-            applied,
-            lifecycle,
-        };
-        calls.lock().unwrap_or_else(PoisonError::into_inner).push(done);
+
+    let mut record = KubectlCall {
+        program: header.program,
+        argv: header.argv,
+        code: None,
+        took: started.elapsed(),
+        stderr: String::new(),
+        trouble: None,
+        applied: Applied::default(),
+        lifecycle: Lifecycle::default(),
     };
-    let Some(((result, effects), mut writer)) = ended else {
-        return record(None, &stderr, None, (Applied::default(), Lifecycle::default()));
+    let Some((outcome, mut writer)) = finished else {
+        record.stderr = stderr.text();
+        add_call(&calls, record);
+        return;
     };
-    let (words, code) = match &result {
-        Ok(()) => (String::new(), 0),
-        Err(Halt::Silent(code)) => (String::new(), *code),
-        Err(halt) => (format!("{halt}\n"), halt.code()),
-    };
-    stderr.write(words.as_bytes());
-    // The block can end as soon as the caller has the exit code, and its calls are read then.
-    record(Some(code), &stderr, result.err().and_then(trouble_of), effects);
-    let answer = async {
-        frames(&mut writer, Tag::Err, words.as_bytes()).await?;
-        frames(&mut writer, Tag::Exit, &[code]).await
-    };
-    if let Err(error) = answer.await {
+
+    let (message, code) = message_and_exit_code(&outcome.result);
+    stderr.write(message.as_bytes());
+    record.code = Some(code);
+    record.stderr = stderr.text();
+    record.trouble = outcome.result.err().and_then(into_trouble);
+    record.applied = outcome.applied;
+    record.lifecycle = outcome.lifecycle;
+
+    // Record the call first. The block can end as soon as the caller has the exit code, and the
+    // calls are read then.
+    add_call(&calls, record);
+    if let Err(error) = send_exit(&mut writer, &message, code).await {
         tracing::debug!(%error, "kubectl ended before it had its exit code");
     }
 }
 
-fn trouble_of(halt: Halt) -> Option<Trouble> {
-    match halt {
+fn add_call(calls: &FinishedCalls, call: KubectlCall) {
+    calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+}
+
+/// Reads the first line of a call. Logs a warning and returns `None` if it is missing or invalid.
+async fn read_header(reader: &mut BufReader<OwnedReadHalf>) -> Option<Header> {
+    let mut line = String::new();
+    if let Err(error) = reader.read_line(&mut line).await {
+        tracing::warn!(%error, "a call of kubectl said nothing");
+        return None;
+    }
+
+    match serde_json::from_str(&line) {
+        Ok(header) => Some(header),
+        Err(error) => {
+            tracing::warn!(%error, "a call of kubectl began with nonsense");
+            None
+        }
+    }
+}
+
+/// The result of a verb, and its effects on the target.
+struct VerbOutcome {
+    result: Result<(), Halt>,
+    applied: Applied,
+    lifecycle: Lifecycle,
+}
+
+/// Runs the call's verb. Dropping the call afterwards closes its output channel, which lets
+/// [`send_output`] finish.
+async fn run_verb(mut call: Call, program: &str, argv: &[String]) -> VerbOutcome {
+    let result = verbs::carry_out(&mut call, program, argv).await;
+    VerbOutcome { result, applied: call.applied, lifecycle: call.lifecycle }
+}
+
+/// Returns the last message for standard error, which may be empty, and the exit code.
+fn message_and_exit_code(result: &Result<(), Halt>) -> (String, u8) {
+    match result {
+        Ok(()) => (String::new(), 0),
+        Err(Halt::Silent(code)) => (String::new(), *code),
+        Err(error) => (format!("{error}\n"), error.code()),
+    }
+}
+
+/// Returns `None` for an error that counts as the runbook's own failure.
+fn into_trouble(error: Halt) -> Option<Trouble> {
+    match error {
         Halt::NotCarriedOut { what, .. } => Some(Trouble::NotCarriedOut(what)),
-        Halt::Here(words) | Halt::Refused(words) => Some(Trouble::Broken(words)),
+        Halt::Here(message) | Halt::Refused(message) => Some(Trouble::Broken(message)),
         Halt::Target(TargetError::Unsupported(unsupported)) => {
             Some(Trouble::Unsupported(unsupported))
         }
@@ -294,44 +352,58 @@ fn trouble_of(halt: Halt) -> Option<Trouble> {
     }
 }
 
-/// Sends what the verb says until it says no more.
-async fn send(
-    mut to_say: mpsc::Receiver<(Tag, Vec<u8>)>,
+/// Sends the verb's output to the caller until the channel closes, and copies its standard error
+/// to `stderr`. Returns the writer for the final frames.
+async fn send_output(
+    mut output: mpsc::Receiver<(Tag, Vec<u8>)>,
     mut writer: OwnedWriteHalf,
     stderr: &mut Bounded,
 ) -> io::Result<OwnedWriteHalf> {
-    while let Some((tag, bytes)) = to_say.recv().await {
+    while let Some((tag, bytes)) = output.recv().await {
         if tag == Tag::Err {
             stderr.write(&bytes);
         }
-        frames(&mut writer, tag, &bytes).await?;
+        send_frames(&mut writer, tag, &bytes).await?;
     }
     Ok(writer)
 }
 
-/// Sends one frame at least: some say all by their tags.
-async fn frames(writer: &mut OwnedWriteHalf, tag: Tag, bytes: &[u8]) -> io::Result<()> {
-    for piece in bytes.chunks(LONGEST).chain(bytes.is_empty().then_some(bytes)) {
-        writer.write_all(&wire::head(tag, piece.len())).await?;
-        writer.write_all(piece).await?;
+async fn send_exit(writer: &mut OwnedWriteHalf, message: &str, code: u8) -> io::Result<()> {
+    send_frames(writer, Tag::Err, message.as_bytes()).await?;
+    send_frames(writer, Tag::Exit, &[code]).await
+}
+
+/// Sends the bytes in as many frames as they need.
+async fn send_frames(writer: &mut OwnedWriteHalf, tag: Tag, bytes: &[u8]) -> io::Result<()> {
+    // Some frames, such as the request for input, are only a tag.
+    if bytes.is_empty() {
+        return writer.write_all(&wire::head(tag, 0)).await;
+    }
+
+    for chunk in bytes.chunks(LONGEST) {
+        writer.write_all(&wire::head(tag, chunk.len())).await?;
+        writer.write_all(chunk).await?;
     }
     Ok(())
 }
 
-/// Passes standard input on, and ends when the caller is gone.
-async fn receive(mut reader: BufReader<OwnedReadHalf>, pieces: mpsc::Sender<Vec<u8>>) {
+/// Forwards the caller's standard input to the verb. Returns when the caller disconnects or sends
+/// an invalid frame.
+async fn receive_input(mut reader: BufReader<OwnedReadHalf>, input: mpsc::Sender<Vec<u8>>) {
     loop {
-        let mut head = [0; 5];
+        let mut head = [0; HEAD_LENGTH];
         if reader.read_exact(&mut head).await.is_err() {
             return;
         }
         let Some((Tag::Input, length)) = wire::read_head(head) else { return };
-        let mut piece = vec![0; length];
-        if reader.read_exact(&mut piece).await.is_err() {
+
+        let mut chunk = vec![0; length];
+        if reader.read_exact(&mut chunk).await.is_err() {
             return;
         }
-        // A verb that wants no more input has dropped the other end; the bytes are read all the
-        // same, to see the caller's end.
-        let _wanted = pieces.send(piece).await;
+
+        // Sending fails if the verb wants no more input. Keep reading anyway, to notice when the
+        // caller disconnects.
+        let _ = input.send(chunk).await;
     }
 }

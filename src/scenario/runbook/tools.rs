@@ -1,9 +1,9 @@
-//! The programs that a procedure does not get from this machine, because they would act on the
-//! user's own systems.
+//! Lists the programs that this one replaces on a runbook's PATH, because the real ones would act
+//! on the user's own systems.
 
 use crate::base::products::FORKS;
 
-/// What this program does when it is called by the name of another.
+/// The role that this program takes when it is called by the name of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tool {
     Kubectl,
@@ -11,12 +11,14 @@ pub(super) enum Tool {
     Compose,
     Helm,
     Sudo,
-    /// Refused: on this machine, no address of the manifests leads to the scenario.
+    /// A client such as `redis-cli`. It is refused, because from this machine no address in the
+    /// manifests leads to the scenario.
     RedisClient,
-    /// Refused: it acts on a cluster, a host or an account that the scenario does not have.
+    /// A program that acts on a cluster, host or account outside the scenario. It is refused.
     Outside,
 }
 
+/// The program names of each tool, separated by spaces.
 const NAMES: [(Tool, &str); 8] = [
     (Tool::Kubectl, "kubectl"),
     (Tool::Docker, "docker podman nerdctl"),
@@ -33,23 +35,25 @@ const NAMES: [(Tool, &str); 8] = [
 ];
 
 impl Tool {
-    /// Each program with its name.
+    /// Returns the name of every replaced program, with the tool that replaces it.
     pub(super) fn all() -> Vec<(String, Self)> {
-        let mut all = Vec::new();
+        let mut tools = Vec::new();
         for (tool, names) in NAMES {
-            all.extend(names.split(' ').map(|name| (name.to_owned(), tool)));
+            for name in names.split(' ') {
+                tools.push((name.to_owned(), tool));
+            }
         }
         for fork in FORKS {
-            all.extend(
-                ["cli", "benchmark"].map(|client| (format!("{fork}-{client}"), Self::RedisClient)),
-            );
+            for client in ["cli", "benchmark"] {
+                tools.push((format!("{fork}-{client}"), Self::RedisClient));
+            }
         }
-        all
+        tools
     }
 
-    /// The program with this name or path.
+    /// Returns the tool that replaces the program with this name or path, if any does.
     pub(super) fn named(program: &str) -> Option<Self> {
-        let wanted = program.rsplit('/').next()?;
-        Self::all().into_iter().find(|(name, _)| name == wanted).map(|(_, tool)| tool)
+        let file_name = program.rsplit('/').next()?;
+        Self::all().into_iter().find(|(name, _)| name == file_name).map(|(_, tool)| tool)
     }
 }

@@ -1,58 +1,62 @@
-//! The words between our `kubectl` and the harness: one header line, then frames of tag, length and
-//! bytes.
+//! The protocol between a built-in tool such as `kubectl` (the client) and the harness.
+//!
+//! The client sends one line of JSON that describes the call. After that, both sides send frames.
+//! A frame is a tag byte, a length of four big-endian bytes, and that many bytes of content.
 
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
 
-/// Names the harness's socket to our `kubectl`.
+/// The environment variable that gives the client the path of the harness's socket.
 pub(super) const SOCKET: &str = "REDIS_CONFORMANCE_KUBECTL";
-/// What the socket is called in its directory.
+/// The file name of the socket.
 pub(super) const SOCKET_FILE: &str = "kubectl.sock";
-/// A frame longer than this is no frame of ours.
+/// The maximum length of a frame's content, in bytes. A longer frame is invalid.
 pub(super) const LONGEST: usize = 1 << 20;
+/// The number of bytes before a frame's content: the tag and the length.
+pub(super) const HEAD_LENGTH: usize = 5;
 
 /// The first line of a call, as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Header {
-    /// The name by which it was called.
+    /// The name by which the client was called.
     pub(super) program: String,
     /// The arguments, without the program's name.
     pub(super) argv: Vec<String>,
-    /// Where it was called: relative paths mean this.
+    /// The caller's working directory, against which relative paths are resolved.
     pub(super) cwd: PathBuf,
-    /// What new files must not permit: the harness writes them in the caller's place.
+    /// The caller's umask. The harness needs it because it creates files on the caller's behalf.
     pub(super) umask: u32,
     /// The caller's environment.
     pub(super) variables: BTreeMap<String, String>,
 }
 
-/// What a frame carries; its byte begins the frame.
+/// The type of a frame. Its value is the frame's first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Tag {
-    /// To the harness: a piece of standard input; empty at its end.
+    /// To the harness: a chunk of standard input. An empty chunk ends the input.
     Input = b'i',
-    /// To the caller: standard input is wanted. Nothing reads it before, since it may belong to the
-    /// next command of a script.
+    /// To the caller: a request for standard input. The client reads none before this request,
+    /// because the input may belong to the next command of a script.
     WantInput = b'w',
     /// To the caller: standard output.
     Out = b'o',
     /// To the caller: standard error.
     Err = b'e',
-    /// To the caller: one byte, the exit code; the last frame.
+    /// To the caller: the exit code, as one byte. This is the last frame.
     Exit = b'x',
 }
 
 const TAGS: [Tag; 5] = [Tag::Input, Tag::WantInput, Tag::Out, Tag::Err, Tag::Exit];
 
-/// The five bytes before a frame's content, which must not be longer than [`LONGEST`].
-pub(super) fn head(tag: Tag, length: usize) -> [u8; 5] {
+/// Encodes the bytes before a frame's content. `length` must not exceed [`LONGEST`].
+pub(super) fn head(tag: Tag, length: usize) -> [u8; HEAD_LENGTH] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [tag as u8, a, b, c, d]
 }
 
-/// What those five bytes say; nothing where they are no head of ours.
-pub(super) fn read_head([byte, a, b, c, d]: [u8; 5]) -> Option<(Tag, usize)> {
+/// Decodes a frame's tag and content length. Returns `None` if either is invalid.
+pub(super) fn read_head([byte, a, b, c, d]: [u8; HEAD_LENGTH]) -> Option<(Tag, usize)> {
     let tag = TAGS.into_iter().find(|tag| *tag as u8 == byte)?;
     let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).ok()?;
     (length <= LONGEST).then_some((tag, length))

@@ -1,4 +1,4 @@
-//! What the user says about every Helm chart of a run.
+//! The Helm settings that apply to every chart of a run, such as `--set` and `--release-name`.
 
 use crate::{
     config_file::Config,
@@ -7,12 +7,15 @@ use crate::{
 };
 use std::path::PathBuf;
 
+/// The Helm settings that the user gave, as flags or in the config file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Charts {
+    /// The values of `--set`.
     pub(crate) set: Vec<String>,
     pub(crate) chart_version: Option<String>,
     pub(crate) release_name: Option<String>,
     pub(crate) release_namespace: Option<String>,
+    /// The values of `--release`.
     pub(crate) releases: Vec<String>,
     /// The only releases that a comparison renders.
     pub(crate) rendered: Vec<String>,
@@ -20,6 +23,7 @@ pub(crate) struct Charts {
 }
 
 impl Charts {
+    /// Returns the options for rendering a chart with the files of `--values` and `--with`.
     pub(crate) fn options(
         &self,
         values: &[PathBuf],
@@ -28,46 +32,54 @@ impl Charts {
     ) -> ChartOptions {
         let Self {
             set,
-            chart_version: version,
-            release_name: name,
-            release_namespace: namespace,
-            releases: only,
+            chart_version,
+            release_name,
+            release_namespace,
+            releases,
             rendered,
             secrets,
         } = self.clone();
-        let (offline, cache) =
-            (config.registries.offline, cache().ok().map(|images| images.with_file_name("charts")));
+        let chart_cache = cache().ok().map(|image_cache| image_cache.with_file_name("charts"));
+
         ChartOptions {
             values: values.to_vec(),
             set,
-            version,
-            name,
-            namespace,
-            only,
+            version: chart_version,
+            name: release_name,
+            namespace: release_namespace,
+            only: releases,
             rendered,
             with: with.to_vec(),
-            offline,
-            cache,
+            offline: config.registries.offline,
+            cache: chart_cache,
             secrets,
         }
     }
 
-    /// The same flags as arguments. For a report, secret values are left out.
-    pub(crate) fn arguments(&self, is_shown: bool) -> Vec<String> {
-        let set = self
-            .set
-            .iter()
-            .map(|set| ("--set", if is_shown { self.secrets.redacted(set) } else { set.clone() }));
-        let single = [
+    /// Returns the settings as command-line arguments. Set `redact_secrets` if the arguments will
+    /// be shown, for example in a report.
+    pub(crate) fn arguments(&self, redact_secrets: bool) -> Vec<String> {
+        let mut arguments = Vec::new();
+        for setting in &self.set {
+            let setting =
+                if redact_secrets { self.secrets.redacted(setting) } else { setting.clone() };
+            arguments.extend(["--set".to_owned(), setting]);
+        }
+
+        let optional_flags = [
             ("--version", &self.chart_version),
             ("--release-name", &self.release_name),
             ("--release-namespace", &self.release_namespace),
         ];
-        let single = single.into_iter().filter_map(|(flag, value)| Some((flag, value.clone()?)));
-        let releases = self.releases.iter().map(|name| ("--release", name.clone()));
-        set.chain(single)
-            .chain(releases)
-            .flat_map(|(flag, value)| [flag.to_owned(), value])
-            .collect()
+        for (flag, value) in optional_flags {
+            if let Some(value) = value {
+                arguments.extend([flag.to_owned(), value.clone()]);
+            }
+        }
+
+        for release in &self.releases {
+            arguments.extend(["--release".to_owned(), release.clone()]);
+        }
+        arguments
     }
 }

@@ -6,13 +6,14 @@ use std::fmt;
 /// One value of `--event`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Choice {
-    /// Those that run without `--event`.
+    /// The events that run without `--event`.
     Default,
     All,
     One(Event),
 }
 
 impl Choice {
+    /// Whether this value selects the event.
     pub(crate) fn includes(self, event: Event) -> bool {
         match self {
             Self::Default => !event.is_on_request(),

@@ -1,5 +1,7 @@
-//! Where the systems that come with the product lie: the checkout's files where there are any, else
-//! those in the program.
+//! Locates the features and manifests of the built-in systems. In a checkout of this package they
+//! are read from the checkout. Elsewhere, the copies embedded in the program are written to disk.
+//!
+//! This file also suggests corrections for a misspelt system or guarantee.
 
 use crate::{
     base::root::{Root, Under as _},
@@ -11,34 +13,39 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// `features/` and `k8s/` as they were when the program was built.
+/// The files of `features/` and `k8s/` at build time, each as its path and its content.
 static EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
-/// The folder that holds `features/` and `k8s/`; `spare` is filled and taken where the current
-/// folder is no checkout.
+/// The files and folders that a checkout of this package has at its top.
+pub(crate) const CHECKOUT: [&str; 3] = ["Cargo.toml", "features", "k8s"];
+
+const MAX_SUGGESTIONS: usize = 3;
+
+/// Returns the folder that contains `features/` and `k8s/`. That is the current folder if it is a
+/// checkout. Otherwise it is `scratch_dir`, into which the embedded files are extracted once.
 ///
 /// # Errors
-/// When the embedded files cannot be written.
-pub(crate) fn home(spare: &Path, root: &Root) -> Result<PathBuf, Problem> {
+/// If the embedded files cannot be written.
+pub(crate) fn home(scratch_dir: &Path, root: &Root) -> Result<PathBuf, Problem> {
     if is_checkout(root) {
         return Ok(PathBuf::new());
     }
-    let is_filled = EMBEDDED.last().is_some_and(|(name, _)| spare.join(name).is_file());
-    for (name, content) in EMBEDDED.iter().filter(|_| !is_filled) {
-        let path = spare.join(name);
-        let folder = path.parent().unwrap_or(spare);
-        fs::create_dir_all(folder)
-            .and_then(|()| fs::write(&path, content))
-            .with_context(|| format!("{} cannot be written", path.display()))?;
+
+    let is_extracted = EMBEDDED.last().is_some_and(|(name, _)| scratch_dir.join(name).is_file());
+    if !is_extracted {
+        for (name, content) in EMBEDDED {
+            let path = scratch_dir.join(name);
+            let folder = path.parent().unwrap_or(scratch_dir);
+            fs::create_dir_all(folder)
+                .and_then(|()| fs::write(&path, content))
+                .with_context(|| format!("{} cannot be written", path.display()))?;
+        }
     }
-    Ok(spare.to_path_buf())
+    Ok(scratch_dir.to_path_buf())
 }
 
-/// What makes a folder a checkout.
-pub(crate) const CHECKOUT: [&str; 3] = ["Cargo.toml", "features", "k8s"];
-
-/// Whether the current folder has the sources of this package. A team's repository may have
-/// `features/` and `k8s/` too.
+/// Whether the current folder has the sources of this package. The package name is checked because
+/// a user's repository may have `features/` and `k8s/` too.
 pub(crate) fn is_checkout(root: &Root) -> bool {
     CHECKOUT.iter().all(|name| Path::new(name).under(root).exists())
         && fs::read_to_string(Path::new("Cargo.toml").under(root))
@@ -46,25 +53,31 @@ pub(crate) fn is_checkout(root: &Root) -> bool {
 }
 
 fn is_own_package(cargo_toml: &str) -> bool {
-    let package = cargo_toml.lines().skip_while(|line| *line != "[package]").skip(1);
-    package
-        .take_while(|line| !line.starts_with('['))
-        .any(|line| line == concat!("name = \"", env!("CARGO_PKG_NAME"), "\""))
+    let mut package_section = cargo_toml
+        .lines()
+        .skip_while(|line| *line != "[package]")
+        .skip(1)
+        .take_while(|line| !line.starts_with('['));
+    package_section.any(|line| line == concat!("name = \"", env!("CARGO_PKG_NAME"), "\""))
 }
 
-/// Names in `known` that the user may have meant, the nearest first.
+/// Returns the names in `known` that the user may have meant by `name`, the most similar first.
 pub(crate) fn near<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let name = name.to_lowercase();
-    let mut near: Vec<(usize, &str)> = known
-        .into_iter()
-        .map(|known| (strsim::levenshtein(&name, &known.to_lowercase()), known))
-        .filter(|(distance, known)| {
-            *distance <= known.chars().count().div_ceil(3)
-                || known.to_lowercase().starts_with(&name)
-        })
-        .collect();
-    near.sort();
-    near.into_iter().map(|(_, known)| known).take(3).collect()
+
+    let mut suggestions = Vec::new();
+    for candidate in known {
+        let lowercase = candidate.to_lowercase();
+        let distance = strsim::levenshtein(&name, &lowercase);
+        // Allow one typo for every three characters.
+        let max_distance = candidate.chars().count().div_ceil(3);
+        if distance <= max_distance || lowercase.starts_with(&name) {
+            suggestions.push((distance, candidate));
+        }
+    }
+
+    suggestions.sort();
+    suggestions.into_iter().map(|(_, candidate)| candidate).take(MAX_SUGGESTIONS).collect()
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! The images that a run of a selection needs, found without running it.
+//! Finds the container images that a run of a selection needs, without running it.
 
 use super::{Charts, Selection};
 use crate::{
     base::trust::Trust,
     config_file::Config,
-    manifest::{ManifestError, ManifestSet, Roles, Workload, inventory::OnBuildError},
+    manifest::{ManifestError, ManifestSet, Object, Roles, Workload, inventory::OnBuildError},
     plan::spec::Property,
     scenario::{
         case::{Case, Subject, Variant},
@@ -20,19 +20,19 @@ use std::{
     sync::Arc,
 };
 
-/// The images of a run.
+/// The images that a run needs.
 #[derive(Default)]
 pub(crate) struct NeededImages {
-    /// Each with the policy of the first container that has it.
+    /// Each image with the pull policy of the first container that uses it.
     pub(crate) images: BTreeMap<String, Pull>,
-    /// Those of a path's applications, which most runs do not start.
+    /// The images of a path's applications, which most runs do not start.
     pub(crate) rarely_needed: BTreeSet<String>,
-    /// Why the images of some deployments are unknown.
+    /// The errors of the deployments that could not be read, so that their images are unknown.
     pub(crate) unreadable: Vec<Arc<ManifestError>>,
 }
 
 impl Selection {
-    /// All guarantees of one system or path, on this machine.
+    /// Returns a selection of all guarantees of one system or path, on the local target.
     pub(crate) fn of_name(name: &str, trust: Trust) -> Self {
         Self {
             names: vec![name.to_owned()],
@@ -54,78 +54,96 @@ impl Selection {
         }
     }
 
-    /// The images of the manifests and their variants, and those that steps start beside them.
+    /// Returns the images of the manifests and their variants, and the images that steps start
+    /// beside them.
     pub(crate) async fn images(&self, config: &Config) -> Result<NeededImages, Problem> {
-        let spare = tempfile::tempdir().context("no temporary folder can be created")?;
-        let subjects = Box::pin(self.subjects(config, spare.path())).await?;
+        let scratch_dir = tempfile::tempdir().context("no temporary folder can be created")?;
+        let subjects = Box::pin(self.subjects(config, scratch_dir.path())).await?;
 
         let mut needed = NeededImages::default();
         for subject in &subjects.all {
             let cases =
                 Case::of(std::slice::from_ref(subject), 1, |guarantee, _| self.takes(guarantee));
+
             if cases.iter().any(|case| case.scenario.steps.have(Property::StartsBackend)) {
-                let backends = config.built_ins.systems().flat_map(|system| system.backend_images);
-                needed
-                    .images
-                    .extend(backends.map(|image| ((*image).to_owned(), Pull::IfNotPresent)));
+                for image in config.built_ins.systems().flat_map(|system| system.backend_images) {
+                    needed.images.insert((*image).to_owned(), Pull::IfNotPresent);
+                }
             }
-            match Box::pin(sets_of(subject)).await {
-                Ok(sets) => needed.add(&cases, &sets).await,
+
+            match Box::pin(manifest_sets(subject)).await {
+                Ok(sets) => needed.add_cases(&cases, &sets).await,
                 Err(error) => needed.unreadable.push(error),
             }
         }
+
         needed.rarely_needed.retain(|image| !needed.images.contains_key(image));
         Ok(needed)
     }
 }
 
-impl NeededImages {
-    async fn add(&mut self, cases: &[Case], sets: &[Arc<ManifestSet>]) {
-        // Cases that are alike in this deploy the same objects.
-        let kind = |case: &Case| {
-            (
-                case.is_generic(),
-                case.tests_one_redis(),
-                case.tagged_event().is_some(),
-                case.runs_applications(),
-            )
-        };
-        let kinds: BTreeMap<_, &Case> = cases.iter().map(|case| (kind(case), case)).collect();
+/// The properties of a case that decide which objects it deploys.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct CaseTraits {
+    is_generic: bool,
+    tests_one_redis: bool,
+    has_event: bool,
+    runs_applications: bool,
+}
 
-        for case in kinds.into_values() {
-            let is_rare =
-                case.is_generic() && case.tagged_event().is_none() && !case.runs_applications();
+impl CaseTraits {
+    fn for_case(case: &Case) -> Self {
+        Self {
+            is_generic: case.is_generic(),
+            tests_one_redis: case.tests_one_redis(),
+            has_event: case.tagged_event().is_some(),
+            runs_applications: case.runs_applications(),
+        }
+    }
+}
+
+impl NeededImages {
+    /// Adds the images that these cases deploy from each of the sets.
+    async fn add_cases(&mut self, cases: &[Case], sets: &[Arc<ManifestSet>]) {
+        // Cases with the same traits deploy the same objects, so one of each is enough.
+        let representatives: BTreeMap<CaseTraits, &Case> =
+            cases.iter().map(|case| (CaseTraits::for_case(case), case)).collect();
+
+        for (traits, case) in representatives {
+            let rarely_starts_applications =
+                traits.is_generic && !traits.has_event && !traits.runs_applications;
             for set in sets {
                 let objects = case.deployed(set).await;
-                let roles = Roles::of(set);
-                for container in objects
-                    .iter()
-                    .filter_map(Workload::of)
-                    .flat_map(|workload| workload.containers())
-                {
-                    let Some(image) = container.json["image"].as_str() else { continue };
-                    let workload = container.workload.object.key();
-                    let is_server = roles.servers().any(|server| {
-                        server.id.workload == workload && server.id.name == container.name()
-                    });
-                    if is_rare && !is_server {
-                        self.rarely_needed.insert(image.to_owned());
-                    } else {
-                        self.images
-                            .entry(image.to_owned())
-                            .or_insert_with(|| pull_policy(container.json));
-                    }
-                }
+                self.add_objects(&objects, &Roles::of(set), rarely_starts_applications);
+            }
+        }
+    }
+
+    fn add_objects(&mut self, objects: &[Object], roles: &Roles, rarely_starts_applications: bool) {
+        let workloads = objects.iter().filter_map(Workload::of);
+        for container in workloads.flat_map(|workload| workload.containers()) {
+            let Some(image) = container.json["image"].as_str() else { continue };
+            let workload = container.workload.object.key();
+            let is_server = roles
+                .servers()
+                .any(|server| server.id.workload == workload && server.id.name == container.name());
+
+            if rarely_starts_applications && !is_server {
+                self.rarely_needed.insert(image.to_owned());
+            } else {
+                self.images.entry(image.to_owned()).or_insert_with(|| pull_policy(container.json));
             }
         }
     }
 }
 
-/// The manifests, those before an upgrade, and the variants. A run reports a variant that cannot be
-/// read only if it needs it.
-async fn sets_of(subject: &Subject) -> Result<Vec<Arc<ManifestSet>>, Arc<ManifestError>> {
+/// Returns the subject's manifests, its manifests before an upgrade, and its variants. A variant
+/// that cannot be read is skipped, because a run reports that only if it needs the variant.
+async fn manifest_sets(subject: &Subject) -> Result<Vec<Arc<ManifestSet>>, Arc<ManifestError>> {
     let mut sets = vec![subject.manifests().await?];
-    sets.extend(subject.old().await.transpose()?);
+    if let Some(old) = subject.old().await {
+        sets.push(old?);
+    }
 
     let names = subject.variant_names();
     for variant in join_all(names.iter().map(|name| subject.variant(name))).await {

@@ -1,10 +1,14 @@
-//! What the user chose to test, and where: systems or paths, values, guarantees and the target. It
-//! parses no command line.
+//! The user's choice of what to test and where: systems or paths, values, guarantees and the
+//! target.
+//!
+//! This module does not parse the command line. It validates a [`Selection`], turns it into the
+//! subjects that run, and turns it back into arguments, so that a run can be repeated.
 
 mod charts;
 mod choice;
 pub(crate) mod home;
 mod images;
+mod inputs;
 mod subjects;
 mod systems;
 
@@ -16,8 +20,7 @@ use crate::{
     config_file::{Config, not_one_project},
     manifest,
     manifest::{
-        LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory,
-        inventory::OnBuildError,
+        LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory::OnBuildError,
     },
     scenario::{case::OldManifests, problem::Problem},
 };
@@ -27,134 +30,77 @@ pub(crate) use home::near;
 use std::path::{Path, PathBuf};
 pub(crate) use subjects::{Subjects, problem_of};
 
+/// The systems or paths to test, with the options for reading and running them.
 #[derive(Clone, Debug)]
 pub(crate) struct Selection {
-    /// Systems and paths.
+    /// The names of systems, and paths to manifests.
     pub(crate) names: Vec<String>,
-    /// They replace those of the system. Several are one deployment.
+    /// `--manifests`: replaces the manifests of the system. Several paths form one deployment.
     pub(crate) manifests: Vec<PathBuf>,
-    /// The names come from the config file, so the path of a system is read as that system reads
-    /// it.
+    /// Whether the names come from the config file. A path that belongs to a system is then read
+    /// with the settings of that system.
     pub(crate) is_configured: bool,
-    /// Several paths among the names are applied together, whether or not they need each other.
+    /// Whether all paths among the names are applied together, even if they do not need each other.
     pub(crate) is_one_deployment: bool,
+    /// `--with`: further manifests that supply objects which the tested ones lack.
     pub(crate) with: Vec<PathBuf>,
+    /// `--guarantee`: the ids to test. Empty means all.
     pub(crate) guarantees: Vec<String>,
+    /// `--values`: the values files for Helm.
     pub(crate) values: Vec<PathBuf>,
     pub(crate) charts: Charts,
     pub(crate) trust: Trust,
-    /// The arguments that choose the target.
+    /// The command-line arguments that choose the target.
     pub(crate) place: Vec<String>,
-    /// Several runs can use the target at the same time.
+    /// Whether the target is the local one, which several runs can use at the same time.
     pub(crate) is_local: bool,
     pub(crate) jobs: Option<u16>,
     pub(crate) evidence: PathBuf,
+    /// `--from`: the manifests that run before an upgrade.
     pub(crate) old: Option<OldManifests>,
     pub(crate) on_build_error: OnBuildError,
-    /// The workloads of `--run-applications`: empty for all, `None` for none.
+    /// The workloads of `--run-applications`. An empty list means all, and `None` means none.
     pub(crate) applications: Option<Vec<String>>,
 }
 
-/// Whether nothing is at the path; a link that leads back to itself is something, which reading it
-/// will name.
-fn is_missing(path: &Path, root: &Root) -> bool {
-    matches!(path.under(root).try_exists(), Ok(false))
-}
-
 impl Selection {
-    /// The manifests that the command line names: files, folders and standard input.
+    /// Returns the existing manifests that the command line names: files, folders and standard
+    /// input.
     pub(crate) fn manifests(&self) -> impl Iterator<Item = PathBuf> {
-        let named = self
-            .names
-            .iter()
-            .map(PathBuf::from)
-            .chain(self.manifests.clone())
-            .chain(self.old.iter().map(|old| old.path.clone()));
-        named.filter(|path| path.under(self.trust.root()).exists())
+        let mut paths: Vec<PathBuf> = self.names.iter().map(PathBuf::from).collect();
+        paths.extend_from_slice(&self.manifests);
+        if let Some(old) = &self.old {
+            paths.push(old.path.clone());
+        }
+        paths.into_iter().filter(|path| path.under(self.trust.root()).exists())
     }
 
-    /// How its manifests are read.
+    /// Returns the options for reading the manifests.
     pub(crate) fn load_options(&self, config: &Config) -> LoadOptions {
         LoadOptions::new(self.charts.options(&self.values, &self.with, config), self.trust.clone())
     }
 
-    /// Whether a name is a chart that Helm fetches.
+    /// Whether a name refers to a remote chart, which Helm fetches.
     pub(crate) fn is_chart(&self, name: &str) -> bool {
         manifest::is_chart_reference(name, self.charts.chart_version.is_some(), self.trust.root())
     }
 
-    /// The files and folders of the command line that a run reads; a kustomization comes with what
-    /// it builds on.
-    pub(crate) fn reads(&self, config: &Config) -> Vec<PathBuf> {
-        let options = &self.load_options(config);
-        let (roots, paths): (Vec<PathBuf>, Vec<PathBuf>) = self.manifests().partition(|path| {
-            self.manifests.is_empty() && path.join(".git").under(self.trust.root()).exists()
-        });
-        // Of a repository only its deployments, and what marks its root.
-        let of_roots = roots.iter().flat_map(|root| {
-            let candidates = inventory::in_repository(root, options).unwrap_or_default();
-            candidates
-                .into_iter()
-                .flat_map(|candidate| candidate.sources(options))
-                .chain([root.join(".git/HEAD")])
-        });
-        let trees = paths.iter().filter(|path| *path != Path::new(STANDARD_INPUT)).map(|path| {
-            // A Compose file names others beside it.
-            let is_compose = path.under(self.trust.root()).is_file()
-                && std::fs::read_to_string(path.under(self.trust.root()))
-                    .is_ok_and(|text| text.lines().any(|line| line.starts_with("services:")));
-            let folder = path
-                .parent()
-                .map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder });
-            folder
-                .filter(|_| is_compose)
-                .map_or_else(|| manifest::home_under(path, self.trust.root()), Path::to_path_buf)
-        });
-        let folders = self
-            .manifests
-            .iter()
-            .flat_map(|path| manifest::neighbourhood(path, self.trust.root()))
-            .filter(|folder| folder.under(self.trust.root()).is_dir());
-        let beside = folders.flat_map(|folder| {
-            let mut files = manifest::compose::files_of(&folder, self.trust.root());
-            files.extend((!files.is_empty()).then(|| folder.join(".env")));
-            files.into_iter().chain([folder.join("template/k8s")])
-        });
-        let beside = beside.chain(
-            self.manifests_given().and_then(crate::scenario::monitoring::Dashboard::file_near),
-        );
-        // Releases name charts and values elsewhere in the tree.
-        let elsewhere = paths.iter().flat_map(|path| {
-            let home = manifest::normal(&manifest::home_under(path, self.trust.root()));
-            manifest::sources(path, options)
-                .into_iter()
-                .filter(move |source| !source.starts_with(&home))
-        });
-        trees
-            .chain(elsewhere.chain(of_roots).filter(|path| path.under(self.trust.root()).exists()))
-            .chain(beside.filter(|path| path.under(self.trust.root()).exists()))
-            .chain(self.with.iter().chain(&self.values).cloned())
-            .collect()
-    }
-
-    /// The same with another name.
+    /// Returns this selection with `name` as its only name.
     pub(crate) fn only(&self, name: &str) -> Self {
         Self { names: vec![name.to_owned()], ..self.clone() }
     }
 
-    /// The names of the command line.
+    /// Returns the names as they are on the command line, without validating them.
     pub(crate) fn names_given(&self) -> &[String] {
         &self.names
     }
 
-    /// The same with the paths that `map` gives for each.
+    /// Returns this selection with `map` applied to its names and to the paths of `--manifests`,
+    /// `--with` and `--values`.
     pub(crate) fn with_paths(&self, map: impl Fn(&Path) -> PathBuf) -> Self {
+        let map_name = |name: &String| map(Path::new(name)).display().to_string();
         Self {
-            names: self
-                .names
-                .iter()
-                .map(|name| map(Path::new(name)).display().to_string())
-                .collect(),
+            names: self.names.iter().map(map_name).collect(),
             manifests: self.manifests.iter().map(|path| map(path)).collect(),
             with: self.with.iter().map(|path| map(path)).collect(),
             values: self.values.iter().map(|path| map(path)).collect(),
@@ -162,110 +108,119 @@ impl Selection {
         }
     }
 
-    /// The same for a copy of the folder `here`. A file that is only in the `other` copy is left
-    /// out; one in neither is that of `here`.
-    pub(crate) fn within(&self, copy: &Path, other: &Path, here: &Path) -> Self {
-        let found = |path: &PathBuf| match (copy.join(path).exists(), other.join(path).exists()) {
-            (true, _) => Some(path.clone()),
-            (false, true) => None,
-            (false, false) => Some(here.join(path)),
-        };
+    /// Returns this selection for a run in `copy`, one of two copies of the folder `original`.
+    ///
+    /// A file of `--with` or `--values` that exists only in `other_copy` is left out. A file that
+    /// exists in neither copy is read from `original`.
+    pub(crate) fn within(&self, copy: &Path, other_copy: &Path, original: &Path) -> Self {
+        let locate = |path: &PathBuf| locate_for_copy(path, copy, other_copy, original);
         Self {
-            with: self.with.iter().filter_map(found).collect(),
-            values: self.values.iter().filter_map(found).collect(),
-            evidence: here.join(&self.evidence),
+            with: self.with.iter().filter_map(locate).collect(),
+            values: self.values.iter().filter_map(locate).collect(),
+            evidence: original.join(&self.evidence),
             ..self.clone()
         }
     }
 
-    /// The same for the events of a path, without a system's manifests and guarantees.
+    /// Returns this selection without a system's manifests and guarantees, for running the events
+    /// of a path.
     pub(crate) fn of_a_path(&self) -> Self {
         Self { manifests: Vec::new(), guarantees: Vec::new(), ..self.clone() }
     }
 
+    /// Returns the last path of `--manifests`.
     pub(crate) fn manifests_given(&self) -> Option<&Path> {
         self.manifests.last().map(PathBuf::as_path)
     }
 
-    /// The files of `--with` and `--values`, which may belong to any set.
+    /// Returns the files of `--with` and `--values`, which may belong to any manifest set.
     pub(crate) fn shared_files(&self) -> impl Iterator<Item = &PathBuf> {
         self.with.iter().chain(&self.values)
     }
 
-    /// The arguments beside the names by which `verify` comes to the same verdict.
-    pub(crate) fn options(&self, config: Option<&Path>) -> Vec<String> {
-        self.options_with(config, false)
-    }
-
-    /// The same; without secrets if they are shown.
-    pub(crate) fn options_with(&self, config: Option<&Path>, are_shown: bool) -> Vec<String> {
-        let jobs = self.jobs.iter().flat_map(|jobs| ["--jobs".to_owned(), jobs.to_string()]);
-        self.paths_and_place(config)
-            .into_iter()
-            .chain(self.charts.arguments(are_shown))
-            .chain(self.limited_by())
-            .chain(jobs)
-            .collect()
-    }
-
-    /// The arguments that choose some guarantees.
-    pub(crate) fn limited_by(&self) -> Vec<String> {
-        self.guarantees.iter().flat_map(|id| ["--guarantee".to_owned(), id.clone()]).collect()
-    }
-
-    /// Whether manifests come by standard input.
+    /// Whether manifests are read from standard input.
     pub(crate) fn reads_standard_input(&self) -> bool {
         self.names.iter().any(|name| name == STANDARD_INPUT)
             || self.manifests_given() == Some(Path::new(STANDARD_INPUT))
     }
 
-    /// Whether a guarantee was asked for.
+    /// Whether the guarantee with this id is selected.
     pub(crate) fn takes(&self, guarantee: &str) -> bool {
-        self.guarantees.is_empty()
-            || self
-                .guarantees
-                .iter()
-                .any(|wanted| wanted.trim_start_matches('@').eq_ignore_ascii_case(guarantee))
+        let is_match =
+            |wanted: &String| wanted.trim_start_matches('@').eq_ignore_ascii_case(guarantee);
+        self.guarantees.is_empty() || self.guarantees.iter().any(is_match)
     }
 
-    /// The arguments beside the systems that a repetition needs.
-    pub(crate) fn chosen_by(&self, config: Option<&Path>) -> Vec<String> {
-        self.paths_and_place(config).into_iter().chain(self.charts.arguments(true)).collect()
-    }
-
-    fn paths_and_place(&self, config: Option<&Path>) -> Vec<String> {
-        let manifests = self.manifests.iter().map(|path| ("--manifests", path.as_path()));
-        let with = self.with.iter().map(|path| ("--with", path.as_path()));
-        let values = self.values.iter().map(|path| ("--values", path.as_path()));
-        let old = self.old.iter().map(|old| ("--from", old.path.as_path()));
-        let paths = manifests
-            .chain(old)
-            .chain(config.map(|path| ("--config", path)))
-            .chain(with)
-            .chain(values);
-        let flag = |names: &Vec<String>| {
-            format!(
-                "--run-applications{}{}",
-                if names.is_empty() { "" } else { "=" },
-                names.join(",")
-            )
-        };
-        let others = self.place.iter().cloned().chain(self.applications.as_ref().map(flag));
-        paths
-            .flat_map(|(name, path)| [name.to_owned(), path.display().to_string()])
-            .chain(others)
-            .collect()
-    }
-
+    /// Returns the request of `--run-applications`, or `None` without that flag.
     pub(crate) fn run_applications(&self) -> Option<RunApplications> {
         self.applications.clone().map(|names| RunApplications { names, only_named: !self.is_local })
     }
 
-    /// Fails if applications would reach the network without being named.
+    /// Returns the arguments, other than the names, with which `verify` reaches the same verdict.
+    pub(crate) fn options(&self, config: Option<&Path>) -> Vec<String> {
+        self.options_with(config, false)
+    }
+
+    /// Like [`Self::options`]. Set `redact_secrets` if the arguments will be shown.
+    pub(crate) fn options_with(&self, config: Option<&Path>, redact_secrets: bool) -> Vec<String> {
+        let mut arguments = self.path_and_target_arguments(config);
+        arguments.extend(self.charts.arguments(redact_secrets));
+        arguments.extend(self.limited_by());
+        if let Some(jobs) = self.jobs {
+            arguments.extend(["--jobs".to_owned(), jobs.to_string()]);
+        }
+        arguments
+    }
+
+    /// Returns the `--guarantee` arguments.
+    pub(crate) fn limited_by(&self) -> Vec<String> {
+        self.guarantees.iter().flat_map(|id| ["--guarantee".to_owned(), id.clone()]).collect()
+    }
+
+    /// Returns the arguments, other than the systems, that a command to repeat the run needs.
+    /// Secrets are redacted.
+    pub(crate) fn chosen_by(&self, config: Option<&Path>) -> Vec<String> {
+        let mut arguments = self.path_and_target_arguments(config);
+        arguments.extend(self.charts.arguments(true));
+        arguments
+    }
+
+    fn path_and_target_arguments(&self, config: Option<&Path>) -> Vec<String> {
+        let path_flag = |flag: &str, path: &Path| [flag.to_owned(), path.display().to_string()];
+
+        let mut arguments = Vec::new();
+        for path in &self.manifests {
+            arguments.extend(path_flag("--manifests", path));
+        }
+        if let Some(old) = &self.old {
+            arguments.extend(path_flag("--from", &old.path));
+        }
+        if let Some(path) = config {
+            arguments.extend(path_flag("--config", path));
+        }
+        for path in &self.with {
+            arguments.extend(path_flag("--with", path));
+        }
+        for path in &self.values {
+            arguments.extend(path_flag("--values", path));
+        }
+
+        arguments.extend_from_slice(&self.place);
+        if let Some(names) = &self.applications {
+            let separator = if names.is_empty() { "" } else { "=" };
+            arguments.push(format!("--run-applications{separator}{}", names.join(",")));
+        }
+        arguments
+    }
+
+    /// Fails if applications that the user did not name would start on a target from which they can
+    /// reach the network.
     pub(crate) fn check_applications(&self) -> Result<(), Problem> {
-        if self.is_local || self.applications.as_ref().is_none_or(|names| !names.is_empty()) {
+        let runs_all_applications = self.applications.as_ref().is_some_and(Vec::is_empty);
+        if self.is_local || !runs_all_applications {
             return Ok(());
         }
+
         let risk =
             "pods of this target can reach the network, and so the real services of an application";
         Err(Problem::usage(format!(
@@ -273,77 +228,123 @@ impl Selection {
         )))
     }
 
-    /// The names that were asked for, checked without reading a feature.
+    /// Validates the names and paths without reading a feature file, and returns the names. If the
+    /// user gave none, they are the systems of the config file.
     ///
     /// # Errors
-    /// A usage problem that names what there is and what may have been meant.
+    /// A usage problem. For an unknown name, it lists the systems and suggests similar ones.
     pub(crate) fn names(&self, config: &Config) -> Result<Vec<String>, Problem> {
         let root = self.trust.root();
-        let known: Vec<&str> =
+        let systems: Vec<&str> =
             config.systems.own.keys().map(String::as_str).chain(config.built_ins.names()).collect();
+
         let names: Vec<String> = if self.names.is_empty() {
             config.systems.sources.keys().cloned().collect()
         } else {
             self.names.clone()
         };
         if names.is_empty() {
-            let known = known.join(", ");
             return Err(Problem::usage(format!(
-                "nothing to test: name a path to manifests or a system ({known})"
+                "nothing to test: name a path to manifests or a system ({})",
+                systems.join(", ")
             )));
         }
-        for name in
-            names.iter().filter(|name| !is_missing(Path::new(name), root) || !self.is_chart(name))
-        {
-            let is_path =
-                !is_missing(Path::new(name), root) || name.contains('/') || name.starts_with('.');
-            if !known.contains(&name.as_str()) && !is_path {
-                let near = near(name, known.iter().copied());
-                let hint = if near.is_empty() {
-                    String::new()
-                } else {
-                    format!("; did you mean {}?", near.join(" or "))
-                };
-                let known = known.join(", ");
-                return Err(Problem::usage(format!(
-                    "{name:?} is neither an existing path nor a system ({known}){hint}"
-                )));
-            }
-            if !known.contains(&name.as_str()) && is_missing(Path::new(name), root) {
-                let wanted = "name a manifest file, a folder of manifests or a folder with a \
-                              kustomization.yaml";
-                return Err(Problem::usage(format!("{name} does not exist; {wanted}")));
-            }
+
+        for name in &names {
+            self.check_name(name, &systems)?;
         }
         if let Some(missing) = self.with.iter().find(|path| !path.under(root).exists()) {
             return Err(Problem::usage(format!("--with: {} does not exist", missing.display())));
         }
-        for manifests in &self.manifests {
-            let [name] = names.as_slice() else {
-                let example = config.built_ins.names().next().unwrap_or("SYSTEM");
-                return Err(Problem::usage(format!(
-                    "--manifests needs exactly one system, such as `verify {example} --manifests \
-                     DIR`"
-                )));
-            };
-            if !known.contains(&name.as_str()) {
-                return Err(Problem::usage(format!(
-                    "--manifests needs a system, but {name} is a path; leave one of them out"
-                )));
-            }
-            if is_missing(manifests, root) && !self.is_chart(&manifests.to_string_lossy()) {
-                return Err(Problem::usage(format!(
-                    "--manifests: {} does not exist",
-                    manifests.display()
-                )));
+        self.check_manifests_flag(&names, &systems, config)?;
+        if let Some(missing) = self.values.iter().find(|path| is_missing(path, root)) {
+            return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));
+        }
+        Ok(names)
+    }
+
+    /// Fails unless the name is an existing path, a remote chart or one of the `systems`.
+    fn check_name(&self, name: &str, systems: &[&str]) -> Result<(), Problem> {
+        let exists = !is_missing(Path::new(name), self.trust.root());
+        if exists || self.is_chart(name) || systems.contains(&name) {
+            return Ok(());
+        }
+
+        let looks_like_path = name.contains('/') || name.starts_with('.');
+        if looks_like_path {
+            let remedy =
+                "name a manifest file, a folder of manifests or a folder with a kustomization.yaml";
+            return Err(Problem::usage(format!("{name} does not exist; {remedy}")));
+        }
+
+        let suggestions = near(name, systems.iter().copied());
+        let hint = if suggestions.is_empty() {
+            String::new()
+        } else {
+            format!("; did you mean {}?", suggestions.join(" or "))
+        };
+        Err(Problem::usage(format!(
+            "{name:?} is neither an existing path nor a system ({}){hint}",
+            systems.join(", ")
+        )))
+    }
+
+    /// Checks that `--manifests` is used with exactly one system, and that its paths exist and form
+    /// one project.
+    fn check_manifests_flag(
+        &self,
+        names: &[String],
+        systems: &[&str],
+        config: &Config,
+    ) -> Result<(), Problem> {
+        if self.manifests.is_empty() {
+            return Ok(());
+        }
+
+        let [name] = names else {
+            let example = config.built_ins.names().next().unwrap_or("SYSTEM");
+            return Err(Problem::usage(format!(
+                "--manifests needs exactly one system, such as `verify {example} --manifests DIR`"
+            )));
+        };
+        if !systems.contains(&name.as_str()) {
+            return Err(Problem::usage(format!(
+                "--manifests needs a system, but {name} is a path; leave one of them out"
+            )));
+        }
+
+        let root = self.trust.root();
+        for path in &self.manifests {
+            if is_missing(path, root) && !self.is_chart(&path.to_string_lossy()) {
+                let message = format!("--manifests: {} does not exist", path.display());
+                return Err(Problem::usage(message));
             }
         }
         if let Some(problem) = not_one_project(&self.manifests, "--with", root) {
             return Err(Problem::usage(format!("--manifests: {problem}")));
         }
-        if let Some(missing) = self.values.iter().find(|path| is_missing(path, root)) {
-            return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));
-        }
-        Ok(names)
+        Ok(())
+    }
+}
+
+/// Whether the path is known not to exist. A symbolic link loop does not count as missing, so that
+/// reading it reports the real error.
+fn is_missing(path: &Path, root: &Root) -> bool {
+    matches!(path.under(root).try_exists(), Ok(false))
+}
+
+/// Returns the path by which a run in `copy` reads a file, or `None` if only the other copy has it.
+fn locate_for_copy(
+    path: &Path,
+    copy: &Path,
+    other_copy: &Path,
+    original: &Path,
+) -> Option<PathBuf> {
+    if copy.join(path).exists() {
+        Some(path.to_owned())
+    } else if other_copy.join(path).exists() {
+        None
+    } else {
+        Some(original.join(path))
     }
 }

@@ -1,5 +1,7 @@
-//! From the names of a selection to what runs: systems as they are, and of each path its
-//! deployments.
+//! Turns the names of a selection into the subjects that a run tests.
+//!
+//! The name of a system gives one subject. A path gives one subject for each deployment of Redis
+//! that is found in it.
 
 use super::{
     Selection,
@@ -8,9 +10,9 @@ use super::{
 };
 use crate::{
     base::root::Under as _,
-    config_file::{Config, Exemption},
+    config_file::{Config, Exemption, SystemPaths},
     manifest::{
-        ManifestError,
+        LoadOptions, ManifestError,
         inventory::{Candidate, Deployment, Inventory, OnBuildError},
     },
     plan::spec::{Document, SpecError, System, SystemError},
@@ -25,20 +27,26 @@ use std::{
     sync::Arc,
 };
 
+/// The subjects of a run, and notes on the manifests that do not run.
 #[derive(Default)]
 pub(crate) struct Subjects {
     pub(crate) all: Vec<Arc<Subject>>,
-    /// By a subject's name, the overlays that give the same Redis and do not run.
+    /// For each subject's name, the overlays that are skipped because they give the same Redis.
     pub(crate) same: BTreeMap<String, Vec<Candidate>>,
-    /// As in [`Inventory`].
+    /// Remarks on the manifests that were skipped, with the reasons. See [`Inventory`].
     pub(crate) remarks: Vec<String>,
+    /// For each path without a Redis, a description of the manifests that were searched.
     pub(crate) without_redis: Vec<String>,
 }
 
-/// A system, with remarks on what the user may expect to run with it and does not.
-type Chosen = (System, Vec<String>);
+/// The system that a name resolves to. A path also resolves to a system, with the generic features.
+struct SystemWithRemarks {
+    system: System,
+    /// Remarks on features and manifests that the user may expect to run, but that do not.
+    remarks: Vec<String>,
+}
 
-/// A path that is not there is the user's mistake.
+/// Converts an error from loading manifests. A missing path is a usage problem.
 pub(crate) fn problem_of(error: ManifestError) -> Problem {
     if matches!(error, ManifestError::Missing { .. }) {
         Problem::usage(error)
@@ -55,77 +63,104 @@ fn check_exemptions(system: &System, config: &Config) -> Result<(), Problem> {
         .flat_map(|document| &document.guarantees)
         .map(|guarantee| guarantee.id.as_str())
         .collect();
-    let mut own =
-        config.systems.exemptions.iter().filter(|exemption| exemption.system == system.name);
-    let Some(unknown) = own.find(|exemption| !ids.contains(&exemption.guarantee.as_str())) else {
-        return Ok(());
-    };
-    let remedy = format!("remove the exemption, or name one of {}", ids.join(", "));
-    Err(Problem::usage(format!(
-        "{}: {} has no guarantee {}; {remedy}",
-        unknown.place, system.name, unknown.guarantee
-    )))
+
+    for exemption in &config.systems.exemptions {
+        if exemption.system == system.name && !ids.contains(&exemption.guarantee.as_str()) {
+            let remedy = format!("remove the exemption, or name one of {}", ids.join(", "));
+            return Err(Problem::usage(format!(
+                "{}: {} has no guarantee {}; {remedy}",
+                exemption.place, system.name, exemption.guarantee
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the name belongs to a system of the config file or a built-in one, and not to a path.
+fn is_system_name(name: &str, config: &Config) -> bool {
+    config.systems.own.contains_key(name) || config.built_ins.find(name).is_some()
 }
 
 impl Selection {
-    /// The selected guarantees that the config file exempts.
+    /// Returns the config file's exemptions for the selected guarantees of these subjects.
     pub(crate) fn exemptions(&self, subjects: &Subjects, config: &Config) -> Vec<Exemption> {
         let is_tested =
             |system: &str| subjects.all.iter().any(|subject| subject.system.name == system);
-        let all = config.systems.exemptions.iter();
-        all.filter(|exemption| is_tested(&exemption.system) && self.takes(&exemption.guarantee))
+        config
+            .systems
+            .exemptions
+            .iter()
+            .filter(|exemption| is_tested(&exemption.system) && self.takes(&exemption.guarantee))
             .cloned()
             .collect()
     }
 
+    /// Returns the subjects of the named systems, followed by those of the paths. Outside a
+    /// checkout, the built-in features and manifests are extracted into `scratch_dir`.
+    ///
     /// # Errors
     /// A problem with a name, a feature or a folder.
     pub(crate) async fn subjects(
         &self,
         config: &Config,
-        spare: &Path,
+        scratch_dir: &Path,
     ) -> Result<Subjects, Problem> {
-        let is_named = |(system, _): &Chosen| {
-            config.systems.own.contains_key(&system.name)
-                || config.built_ins.find(&system.name).is_some()
-        };
-        let (named, of_paths): (Vec<Chosen>, Vec<Chosen>) =
-            self.systems(config, spare)?.into_iter().partition(is_named);
-        let mut subjects = Subjects {
-            all: named.into_iter().map(|system| self.subject(system, config)).collect(),
-            ..Subjects::default()
-        };
-        for subject in
-            subjects.all.iter().filter(|_| self.on_build_error == OnBuildError::RepairCopy)
-        {
-            let options = &subject.options;
-            let loaded = Candidate::of_paths(subject.paths(), options)
-                .load(options)
-                .await
-                .repaired(self.on_build_error, options)
-                .await
-                .loaded;
-            subject.take(&subject.system.manifests, loaded).await;
-            subject.starts.allow_repairs();
-        }
-        let documents =
-            of_paths.first().map(|(system, _)| system.documents.clone()).unwrap_or_default();
-        let mut paths = Vec::new();
-        for (System { manifests: path, .. }, _) in of_paths {
-            match self.system_at(&path, config) {
-                Some(system) => {
-                    let of_path = Self { is_one_deployment: true, ..system.of_a_path() };
-                    of_path
-                        .add_deployments(&system.manifests, &documents, config, &mut subjects)
-                        .await?;
-                }
-                None => paths.push(path),
+        let mut subjects = Subjects::default();
+        let mut path_systems = Vec::new();
+        for resolved in self.resolve_names(config, scratch_dir)? {
+            if is_system_name(&resolved.system.name, config) {
+                subjects.all.push(self.system_subject(resolved, config));
+            } else {
+                path_systems.push(resolved.system);
             }
         }
-        self.add_deployments(&paths, &documents, config, &mut subjects).await?;
+
+        if self.on_build_error == OnBuildError::RepairCopy {
+            for subject in &subjects.all {
+                self.load_with_repairs(subject).await;
+            }
+        }
+
+        self.add_paths(path_systems, config, &mut subjects).await?;
         Ok(subjects)
     }
 
+    /// Loads a system's manifests, from a repaired copy if they do not build.
+    async fn load_with_repairs(&self, subject: &Subject) {
+        let options = &subject.options;
+        let deployment = Candidate::of_paths(subject.paths(), options).load(options).await;
+        let loaded = deployment.repaired(self.on_build_error, options).await.loaded;
+
+        subject.take(&subject.system.manifests, loaded).await;
+        subject.starts.allow_repairs();
+    }
+
+    /// Adds the subjects of the names that are paths.
+    async fn add_paths(
+        &self,
+        path_systems: Vec<System>,
+        config: &Config,
+        subjects: &mut Subjects,
+    ) -> Result<(), Problem> {
+        // All paths have the same generic features.
+        let documents =
+            path_systems.first().map(|system| system.documents.clone()).unwrap_or_default();
+
+        let mut plain_paths = Vec::new();
+        for System { manifests: path, .. } in path_systems {
+            let Some(configured) = self.system_at(&path, config) else {
+                plain_paths.push(path);
+                continue;
+            };
+
+            // The path belongs to a system of the config file, so use that system's settings.
+            let selection = Self { is_one_deployment: true, ..configured.of_a_path() };
+            selection.add_deployments(&configured.manifests, &documents, config, subjects).await?;
+        }
+        self.add_deployments(&plain_paths, &documents, config, subjects).await
+    }
+
+    /// Adds a subject for each deployment of Redis in these paths.
     async fn add_deployments(
         &self,
         paths: &[PathBuf],
@@ -140,90 +175,100 @@ impl Selection {
             Inventory::load(paths, self.on_build_error, options).await
         };
         let inventory = inventory.map_err(problem_of)?;
-        if let ([first, second, ..], Some(_)) = (inventory.deployments.as_slice(), &self.old) {
+
+        if self.old.is_some()
+            && let [first, second, ..] = inventory.deployments.as_slice()
+        {
             return Err(Problem::usage(format!(
                 "--from needs exactly one path to upgrade to, such as {} or {}",
                 first.name, second.name
             )));
         }
+
         for Deployment { name, candidate, loaded, same, .. } in inventory.deployments {
-            let documents = documents.to_vec();
             let system = System {
+                name: name.clone(),
+                documents: documents.to_vec(),
                 tree: name.clone().into(),
                 manifests: candidate.path().to_owned(),
-                name: name.clone(),
-                documents,
             };
-            let subject = self.subject_with(
-                (system, Vec::new()),
-                config,
-                Parts { is_joined: candidate.paths.len() > 1, ..Parts::default() },
-            );
-            if let Some(old) = &self.old
-                && let Ok(Inventory { deployments, .. }) =
-                    Inventory::of(std::slice::from_ref(&old.path), options).await
-                && let Ok([sole]) = <[Deployment; 1]>::try_from(deployments)
-            {
-                subject.take(&old.path, sole.loaded).await;
-            }
+            let parts = Parts { is_joined: candidate.paths.len() > 1, ..Parts::default() };
+            let subject = self.subject_with_variants(system, config, parts);
+
+            self.load_old_manifests(&subject, options).await;
             subject.take(candidate.path(), loaded).await;
+
             subjects.all.push(subject);
             subjects.same.insert(name, same);
         }
+
         subjects.remarks.extend(inventory.remarks);
         subjects.without_redis.extend(inventory.without_redis);
         Ok(())
     }
 
-    /// The subject of one system, or of one path as it stands.
+    /// Gives the subject the manifests of `--from`, if that path holds exactly one deployment.
+    async fn load_old_manifests(&self, subject: &Subject, options: &LoadOptions) {
+        let Some(old) = &self.old else { return };
+        let Ok(inventory) = Inventory::of(std::slice::from_ref(&old.path), options).await else {
+            return;
+        };
+
+        if let Ok([deployment]) = <[Deployment; 1]>::try_from(inventory.deployments) {
+            subject.take(&old.path, deployment.loaded).await;
+        }
+    }
+
+    /// Returns the subject of one system, or of one path without searching it for deployments.
     pub(crate) fn subject_of(
         &self,
         name: &str,
         config: &Config,
-        spare: &Path,
+        scratch_dir: &Path,
     ) -> Result<Option<Arc<Subject>>, Problem> {
-        Ok(self.only(name).systems(config, spare)?.pop().map(|system| self.subject(system, config)))
+        let resolved = self.only(name).resolve_names(config, scratch_dir)?.pop();
+        Ok(resolved.map(|resolved| self.system_subject(resolved, config)))
     }
 
-    fn subject(&self, chosen: Chosen, config: &Config) -> Arc<Subject> {
-        self.subject_with(chosen, config, Parts::default())
-    }
-
-    fn subject_with(
-        &self,
-        (system, remarks): Chosen,
-        config: &Config,
-        parts: Parts,
-    ) -> Arc<Subject> {
-        let variants = self.variants(&system.name, config).map(|(name, variant)| {
-            let manifests = variant
-                .manifests_given()
-                .filter(|path| *path != system.tree)
-                .unwrap_or(&system.manifests)
-                .to_owned();
-            let system = System {
-                name: system.name.clone(),
-                documents: Vec::new(),
-                tree: manifests.clone(),
-                manifests,
-            };
-            (
-                name.clone(),
-                variant.configured(system, config, Parts { is_variant: true, ..Parts::default() }),
-            )
-        });
-        let parts = Parts { variants: variants.collect(), ..parts };
-        let subject = self.of_system(&system.name, config).configured(system, config, parts);
-        remarks.into_iter().for_each(|remark| subject.remark(remark));
+    fn system_subject(&self, resolved: SystemWithRemarks, config: &Config) -> Arc<Subject> {
+        let subject = self.subject_with_variants(resolved.system, config, Parts::default());
+        for remark in resolved.remarks {
+            subject.remark(remark);
+        }
         subject
     }
 
-    fn configured(&self, system: System, config: &Config, parts: Parts) -> Arc<Subject> {
-        // Of one path, a built-in system may apply only a part.
-        let parts = Parts {
-            paths: if self.manifests.len() > 1 { self.manifests.clone() } else { Vec::new() },
-            ..parts
+    /// Creates the subject of a system, with the settings and variants that the config file has for
+    /// it.
+    fn subject_with_variants(&self, system: System, config: &Config, parts: Parts) -> Arc<Subject> {
+        let variants = self
+            .variants(&system.name, config)
+            .map(|(name, variant)| (name.clone(), variant.variant_subject(&system, config)))
+            .collect();
+
+        let selection = self.of_system(&system.name, config);
+        selection.new_subject(system, config, Parts { variants, ..parts })
+    }
+
+    /// Creates the subject for the variant of `system` that this selection describes.
+    fn variant_subject(&self, system: &System, config: &Config) -> Arc<Subject> {
+        let manifests = match self.manifests_given() {
+            Some(path) if path != system.tree.as_path() => path.to_owned(),
+            _ => system.manifests.clone(),
         };
+        let variant = System {
+            name: system.name.clone(),
+            documents: Vec::new(),
+            tree: manifests.clone(),
+            manifests,
+        };
+        self.new_subject(variant, config, Parts { is_variant: true, ..Parts::default() })
+    }
+
+    fn new_subject(&self, system: System, config: &Config, parts: Parts) -> Arc<Subject> {
+        // A single path is not passed on, because a built-in system may apply only a part of it.
+        let paths = if self.manifests.len() > 1 { self.manifests.clone() } else { Vec::new() };
+
         Subject::configured(
             system,
             self.with.clone(),
@@ -231,22 +276,35 @@ impl Selection {
             config.clone(),
             self.run_applications(),
             self.load_options(config),
-            parts,
+            Parts { paths, ..parts },
         )
     }
 
-    /// The systems with their documents; `spare` holds what comes with the program where the
-    /// current folder is no checkout.
+    /// Resolves each name to a system, and reads its features.
     ///
     /// # Errors
-    /// A problem with a feature, or a guarantee that no document has.
-    fn systems(&self, config: &Config, spare: &Path) -> Result<Vec<Chosen>, Problem> {
+    /// A problem with a feature, or a selected or exempted guarantee that no feature has.
+    fn resolve_names(
+        &self,
+        config: &Config,
+        scratch_dir: &Path,
+    ) -> Result<Vec<SystemWithRemarks>, Problem> {
         let names = self.names(config)?;
-        let home = home(spare, self.trust.root())?;
-        let systems: Vec<Chosen> =
-            names.iter().map(|name| self.system(name, config, &home)).collect::<Result<_, _>>()?;
-        systems.iter().try_for_each(|(system, _)| check_exemptions(system, config))?;
-        self.check_guarantees(&names, systems.iter().map(|(system, _)| system))?;
+        let built_ins_dir = home(scratch_dir, self.trust.root())?;
+
+        let mut systems = Vec::new();
+        for name in &names {
+            let resolved = match config.systems.own.get(name) {
+                Some(paths) => self.resolve_own_system(name, paths, config)?,
+                None => self.resolve_built_in_or_path(name, config, &built_ins_dir)?,
+            };
+            systems.push(resolved);
+        }
+
+        for resolved in &systems {
+            check_exemptions(&resolved.system, config)?;
+        }
+        self.check_guarantees(&names, systems.iter().map(|resolved| &resolved.system))?;
         Ok(systems)
     }
 
@@ -256,93 +314,108 @@ impl Selection {
         names: &[String],
         systems: impl Iterator<Item = &'s System>,
     ) -> Result<(), Problem> {
-        let guarantees =
-            systems.flat_map(|system| &system.documents).flat_map(|document| &document.guarantees);
         let mut seen = BTreeSet::new();
-        let ids: Vec<&str> = guarantees
+        let ids: Vec<&str> = systems
+            .flat_map(|system| &system.documents)
+            .flat_map(|document| &document.guarantees)
             .map(|guarantee| guarantee.id.as_str())
             .filter(|id| seen.insert(*id))
             .collect();
 
         for wanted in &self.guarantees {
             let wanted = wanted.trim_start_matches('@');
-            if !ids.iter().any(|id| id.eq_ignore_ascii_case(wanted)) {
-                let near = near(wanted, ids.iter().copied());
-                let hint = if near.is_empty() {
-                    ids.join(", ")
-                } else {
-                    format!("did you mean {}?", near.join(" or "))
-                };
-                return Err(Problem::usage(format!(
-                    "{} has no guarantee {wanted}; {hint}",
-                    names.join(" and ")
-                )));
+            if ids.iter().any(|id| id.eq_ignore_ascii_case(wanted)) {
+                continue;
             }
+
+            let suggestions = near(wanted, ids.iter().copied());
+            let hint = if suggestions.is_empty() {
+                ids.join(", ")
+            } else {
+                format!("did you mean {}?", suggestions.join(" or "))
+            };
+            return Err(Problem::usage(format!(
+                "{} has no guarantee {wanted}; {hint}",
+                names.join(" and ")
+            )));
         }
         Ok(())
     }
 
-    fn system(&self, name: &str, config: &Config, home: &Path) -> Result<Chosen, Problem> {
-        let root = self.trust.root();
-        let is_built_in = config.built_ins.find(name).is_some();
-        if let Some(paths) = config.systems.own.get(name) {
-            let manifests = self.manifests_given().unwrap_or(&paths.manifests).to_owned();
-            let (documents, mut remarks) = Document::read_all_with_remarks(&paths.features, root)
-                .map_err(|error| match error {
-                lost @ SpecError::LostStep { .. } => Problem::usage(lost),
-                other => Problem::from(anyhow::Error::from(other)),
-            })?;
-            remarks.extend(is_built_in.then(|| {
-                format!(
-                    "the built-in guarantees of {name} were not tested: the config file has a \
-                     system of that name; rename it to test both"
-                )
-            }));
-            return Ok((
-                System { name: name.into(), documents, tree: manifests.clone(), manifests },
-                remarks,
+    /// Resolves a system that the config file defines with features of its own.
+    fn resolve_own_system(
+        &self,
+        name: &str,
+        paths: &SystemPaths,
+        config: &Config,
+    ) -> Result<SystemWithRemarks, Problem> {
+        let features = Document::read_all_with_remarks(&paths.features, self.trust.root());
+        let (documents, mut remarks) = features.map_err(|error| match error {
+            lost @ SpecError::LostStep { .. } => Problem::usage(lost),
+            other => Problem::from(anyhow::Error::from(other)),
+        })?;
+
+        if config.built_ins.find(name).is_some() {
+            remarks.push(format!(
+                "the built-in guarantees of {name} were not tested: the config file has a system \
+                 of that name; rename it to test both"
             ));
         }
 
-        let configured = self.of_system(name, config);
-        let mut system =
-            System::among(config.built_ins, name, home, configured.manifests_given(), root)
-                .map_err(|error| match error {
-                    unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
-                    other => Problem::from(anyhow::Error::from(other)),
-                })?;
-        if let Some(features) = config.systems.features_of_base.get(name) {
-            system.documents =
-                Document::read_all_with_remarks(features, root).map_err(anyhow::Error::from)?.0;
-        }
-        Ok((
-            system,
-            if is_built_in && !is_checkout(root) {
-                configured.unused_folders(name, config)
-            } else {
-                Vec::new()
-            },
-        ))
+        let manifests = self.manifests_given().unwrap_or(&paths.manifests).to_owned();
+        let system = System { name: name.into(), documents, tree: manifests.clone(), manifests };
+        Ok(SystemWithRemarks { system, remarks })
     }
 
-    /// Remarks on the user's folders that are named like a built-in system.
-    fn unused_folders(&self, name: &str, config: &Config) -> Vec<String> {
+    fn resolve_built_in_or_path(
+        &self,
+        name: &str,
+        config: &Config,
+        built_ins_dir: &Path,
+    ) -> Result<SystemWithRemarks, Problem> {
+        let root = self.trust.root();
+        let configured = self.of_system(name, config);
+
+        let manifests = configured.manifests_given();
+        let lookup = System::among(config.built_ins, name, built_ins_dir, manifests, root);
+        let mut system = lookup.map_err(|error| match error {
+            unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
+            other => Problem::from(anyhow::Error::from(other)),
+        })?;
+
+        // `gate` may run other features in place of the built-in ones.
+        if let Some(features) = config.systems.features_of_base.get(name) {
+            let (documents, _) =
+                Document::read_all_with_remarks(features, root).map_err(anyhow::Error::from)?;
+            system.documents = documents;
+        }
+
+        let is_built_in = config.built_ins.find(name).is_some();
+        let remarks = if is_built_in && !is_checkout(root) {
+            configured.unused_folder_remarks(name, config)
+        } else {
+            Vec::new()
+        };
+        Ok(SystemWithRemarks { system, remarks })
+    }
+
+    /// Returns a remark for each of the user's folders that is named like this built-in system, but
+    /// is not used.
+    fn unused_folder_remarks(&self, name: &str, config: &Config) -> Vec<String> {
         let root = self.trust.root();
         let mut remarks = Vec::new();
+
         let features = Path::new("features").join(name);
-        if features.under(root).is_dir()
-            && !config
-                .systems
-                .own
-                .values()
-                .any(|system| root.real(&features).starts_with(root.real(&system.features)))
-        {
+        let reads_features =
+            |system: &SystemPaths| root.real(&features).starts_with(root.real(&system.features));
+        if features.under(root).is_dir() && !config.systems.own.values().any(reads_features) {
             let remedy = "to run your own, add a system of another name to the config file";
             remarks.push(format!(
                 "{} was not read: {name} has built-in guarantees; {remedy}",
                 features.display()
             ));
         }
+
         for folder in [format!("k8s/{name}"), format!("./{name}")] {
             if self.manifests.is_empty() && Path::new(&folder).under(root).is_dir() {
                 remarks.push(format!(

@@ -1,70 +1,82 @@
-//! Turns the keys of a system in the config file into the flags of the same names, so that it is
-//! read as a path is.
+//! Merges the settings of a system in the config file into a selection.
+//!
+//! A system's keys, such as `values` and `set`, mean the same as the flags of those names. After
+//! the merge, the system's manifests are read like any path on the command line.
 
 use super::{Charts, Selection};
 use crate::config_file::{Config, Source};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 impl Selection {
-    /// The same with the keys of this system. Any other name has none.
+    /// Returns this selection with the settings of the named system. For a name that the config
+    /// file does not have, returns it unchanged.
     pub(crate) fn of_system(&self, name: &str, config: &Config) -> Self {
         let Some(source) = config.systems.sources.get(name) else { return self.clone() };
         let manifests = if self.manifests.is_empty() { &source.manifests } else { &self.manifests };
-        Self { manifests: manifests.clone(), ..self.after(source) }
+        self.merged_with(source, manifests)
     }
 
-    /// The same with only the part of the manifests that this system applies.
+    /// Narrows the manifests to the part that the named built-in system applies. Changes nothing
+    /// for other systems, or unless the selection has exactly one manifest path.
     pub(crate) fn applied_by(mut self, name: &str, config: &Config) -> Self {
-        if let (Some(built_in), [tree]) = (config.built_in(name), self.manifests.as_mut_slice()) {
+        if let Some(built_in) = config.built_in(name)
+            && let [tree] = self.manifests.as_mut_slice()
+        {
             *tree = built_in.applied_part(tree, self.trust.root());
         }
         self
     }
 
-    /// The same for each variant of a system.
+    /// Returns the name and the selection of each variant of the named system. A variant without
+    /// manifests of its own uses those of the system.
     pub(crate) fn variants<'c>(
         &'c self,
         name: &str,
         config: &'c Config,
     ) -> impl Iterator<Item = (&'c String, Self)> + use<'c> {
-        let variants = config.systems.variants.get(name);
-        let of_system = self.of_system(name, config).manifests;
-        variants.into_iter().flatten().map(move |(name, source)| {
+        let variants = config.systems.variants.get(name).into_iter().flatten();
+        let system_manifests = self.of_system(name, config).manifests;
+
+        variants.map(move |(variant_name, source)| {
             let manifests =
-                if source.manifests.is_empty() { &of_system } else { &source.manifests };
-            (name, Self { manifests: manifests.clone(), ..self.after(source) })
+                if source.manifests.is_empty() { &system_manifests } else { &source.manifests };
+            (variant_name, self.merged_with(source, manifests))
         })
     }
 
-    /// A system and then its variants.
+    /// Returns the selection of the named system, followed by those of its variants.
     pub(crate) fn with_variants(&self, name: &str, config: &Config) -> Vec<Self> {
-        std::iter::once(self.of_system(name, config))
-            .chain(self.variants(name, config).map(|(_, variant)| variant))
-            .collect()
+        let mut selections = vec![self.of_system(name, config)];
+        selections.extend(self.variants(name, config).map(|(_, variant)| variant));
+        selections
     }
 
-    /// The system that the config file gives this path to, if the path alone would give other
-    /// objects.
+    /// Returns the selection of the system whose last manifest path is `path`. Returns `None` if
+    /// the names do not come from the config file, or if the path alone gives the same objects.
     pub(super) fn system_at(&self, path: &Path, config: &Config) -> Option<Self> {
-        let has_path = |source: &Source| {
-            !source.is_one_path()
-                && source.manifests.last().is_some_and(|last| {
-                    self.trust.root().real(last) == self.trust.root().real(path)
-                })
-        };
-        let (name, _) = config
-            .systems
-            .sources
-            .iter()
-            .find(|(_, source)| self.is_configured && has_path(source))?;
-        Some(self.of_system(name, config))
+        if !self.is_configured {
+            return None;
+        }
+
+        let root = self.trust.root();
+        for (name, source) in &config.systems.sources {
+            if !source.is_one_path()
+                && let Some(last) = source.manifests.last()
+                && root.real(last) == root.real(path)
+            {
+                return Some(self.of_system(name, config));
+            }
+        }
+        None
     }
 
-    /// Flags come after the keys, so that they win.
-    fn after(&self, source: &Source) -> Self {
+    /// Returns a selection of these manifests with the settings of `source`. The flags of this
+    /// selection come after those settings, so that the flags win.
+    fn merged_with(&self, source: &Source, manifests: &[PathBuf]) -> Self {
         let Source {
             with, values, set, version, release_name, release_namespace, releases, ..
         } = source.clone();
+
         let flags = self.charts.clone();
         let charts = Charts {
             set: [set, flags.set].concat(),
@@ -74,8 +86,14 @@ impl Selection {
             releases: if flags.releases.is_empty() { releases } else { flags.releases },
             ..flags
         };
-        let (with, values) =
-            ([with, self.with.clone()].concat(), [values, self.values.clone()].concat());
-        Self { names: Vec::new(), with, values, charts, ..self.clone() }
+
+        Self {
+            names: Vec::new(),
+            manifests: manifests.to_vec(),
+            with: [with, self.with.clone()].concat(),
+            values: [values, self.values.clone()].concat(),
+            charts,
+            ..self.clone()
+        }
     }
 }

@@ -1,12 +1,14 @@
-//! The line and the change for a step that failed.
+//! Chooses the fix and the manifest location to report for a failed step.
 //!
-//! The rules come first. Then comes what the step attached where it saw the fault: a correction,
-//! which must pass the guard, or a sentence.
+//! The findings of the rules come first. Next comes the fix that the step attached to its failure:
+//! either a sentence, or a correction, which must pass the guard that also checks the repairs of
+//! rules.
 //!
-//! A sentence that is right for every way in which the step can fail ends its doc comment, behind
-//! `Fix:` or `Unsafe fix:`. `{1}` stands for the first parameter of the step. A change that fits
-//! only some deployments has conditions, whose terms are in [`super::traits`]:
-//! `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier change does.
+//! The last source is the doc comment of the step. A fix that is right for every way in which the
+//! step can fail ends that comment, after `Fix:` or `Unsafe fix:`. `{1}` stands for the first
+//! parameter of the step. A fix that suits only some deployments has conditions, whose terms are in
+//! [`super::traits`]: `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no
+//! earlier fix does.
 
 use crate::{
     manifest::{Index, ManifestSet, Place, Roles, compose::in_compose_words, normal, roles::Redis},
@@ -24,8 +26,10 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
+/// The condition of a fix that applies only if no earlier one does.
 const OTHERWISE: &str = "otherwise";
 
+/// The fix for a failure, and the manifest location to report it at.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Advice {
     pub(crate) fix: Option<Fix>,
@@ -33,10 +37,15 @@ pub(crate) struct Advice {
 }
 
 impl Advice {
-    /// A finding with the id of the guarantee.
-    pub(crate) fn into_warning(self, case: &Case, title: String, seen: &str) -> Finding {
-        let suffix = self.place.as_ref().map(|place| format!(", at {place}")).unwrap_or_default();
-        let text = seen.strip_suffix(&suffix).unwrap_or(seen).to_owned();
+    /// Builds a warning that has the id of the case's guarantee.
+    pub(crate) fn into_warning(self, case: &Case, title: String, message: &str) -> Finding {
+        // A finding has a field for its location, so the text need not repeat it.
+        let location_suffix = match &self.place {
+            Some(place) => format!(", at {place}"),
+            None => String::new(),
+        };
+        let text = message.strip_suffix(&location_suffix).unwrap_or(message).to_owned();
+
         Finding {
             title: Some(title),
             fix: self.fix,
@@ -46,212 +55,278 @@ impl Advice {
 }
 
 impl World {
-    /// Without a line of its own, a failure points at the container of Redis.
+    /// Returns the advice for a failure. A failure without a location of its own points at the
+    /// Redis container.
     pub(crate) fn advice(&self, failure: &Failure) -> Advice {
         let place = failure.places().first().cloned().or_else(|| self.stage.place_of_field(""));
-        let of_crash =
-            failure.cause().and_then(|cause| rules::crash_advice(&cause.last_words.join("\n")));
-        Advice {
-            fix: failure.fix().cloned().or(of_crash.map(|text| Fix::advice(text, true))),
-            place,
-        }
+        let crash_fix = failure
+            .cause()
+            .and_then(|cause| rules::crash_advice(&cause.last_words.join("\n")))
+            .map(|text| Fix::advice(text, true));
+        Advice { fix: failure.fix().cloned().or(crash_fix), place }
     }
 
-    /// The changes that fit this deployment, as one fix.
+    /// Joins the changes whose conditions hold for this deployment into one fix.
     pub(crate) fn fitting(&self, changes: &[Change]) -> Option<Fix> {
         let (Ok(set), Ok(roles), Ok(redis)) =
             (self.stage.set(), self.stage.roles(), self.stage.redis())
         else {
-            return fitting(changes, |_| false);
+            // Without a deployment to look at, no condition holds.
+            return join_applicable(changes, |_| false);
         };
-        let seen = self.engine.run.as_deref().map(Seen::of).unwrap_or_default();
-        let traits = Traits { set: &set, roles: &roles, redis: &redis, seen };
-        let fix = fitting(changes, |condition| traits.meets(condition) == Some(true))?;
-        Some(if redis.of_compose { Fix { text: in_compose_words(&fix.text), ..fix } } else { fix })
+
+        let run_traits = self.engine.run.as_deref().map(Seen::of).unwrap_or_default();
+        let traits = Traits { set: &set, roles: &roles, redis: &redis, seen: run_traits };
+        let mut fix = join_applicable(changes, |condition| traits.meets(condition) == Some(true))?;
+        if redis.of_compose {
+            fix.text = in_compose_words(&fix.text);
+        }
+        Some(fix)
     }
 }
 
-fn fitting(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<Fix> {
+/// Joins the changes whose conditions all hold into one fix.
+fn join_applicable(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<Fix> {
     let mut fixes = Vec::new();
     for Change { conditions, fix } in changes {
-        if conditions.iter().all(|condition| {
-            if condition == OTHERWISE { fixes.is_empty() } else { holds(condition) }
-        }) {
+        let applies = conditions.iter().all(|condition| match condition.as_str() {
+            OTHERWISE => fixes.is_empty(),
+            condition => holds(condition),
+        });
+        if applies {
             fixes.push(fix);
         }
     }
     Fix::joined(fixes)
 }
 
-/// The failure of the present step with its fix: that of its definition, else its own, else that of
-/// its doc comment.
+/// Attaches a fix to the failure of the current step. In order of preference, that is the fix from
+/// the step's definition, the failure's own fix, or the fix from the step's doc comment.
 pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
-    let lines = world.stage.case.scenario.steps.fixes(world.step).iter();
-    let defined: Vec<_> = lines
-        .map(|line| Change {
-            conditions: Vec::new(),
-            fix: Fix::advice(line.text.clone(), line.is_safe),
-        })
-        .collect();
-    let failure = failure.rather_fixed_by(world.fitting(&defined));
-    // The failure of an inner step has its advice already.
-    if let Some(asked) =
-        failure.fix().filter(|fix| !fix.corrections.is_empty() && fix.corrected_redis.is_none())
+    let failure = failure.rather_fixed_by(world.fitting(&changes_from_definition(world)));
+
+    // The failure of an inner step has its advice already. Its `corrected_redis` is then set.
+    if let Some(requested) = failure.fix()
+        && !requested.corrections.is_empty()
+        && requested.corrected_redis.is_none()
     {
-        let (fix, place) =
-            Box::pin(advise_corrections(world, asked, failure.places().first())).await.unzip();
-        return failure.with_advice(fix, place.flatten());
+        let advice = Box::pin(advise_corrections(world, requested, failure.places().first())).await;
+        return match advice {
+            Some((fix, place)) => failure.with_advice(Some(fix), place),
+            None => failure.with_advice(None, None),
+        };
     }
+
     let has_other_cause = !failure.findings().is_empty()
         || failure.is_blocked()
         || failure.is_due_to(Circumstance::BuildError);
-    if has_other_cause { failure } else { failure.or_fixed_by(world.fitting(&fix_of_step(step))) }
+    if has_other_cause {
+        return failure;
+    }
+    failure.or_fixed_by(world.fitting(&changes_from_doc_comment(step)))
 }
 
+/// Returns the `Fix` lines of the Gherkin definitions that the current step was expanded from.
+fn changes_from_definition(world: &World) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for line in world.stage.case.scenario.steps.fixes(world.step) {
+        let fix = Fix::advice(line.text.clone(), line.is_safe);
+        changes.push(Change { conditions: Vec::new(), fix });
+    }
+    changes
+}
+
+/// Turns the corrections that a step requested into a fix and the location to edit. Returns `None`
+/// if no edit is known to be right.
 async fn advise_corrections(
     world: &World,
-    asked: &Fix,
+    requested: &Fix,
     place: Option<&Place>,
 ) -> Option<(Fix, Option<Place>)> {
     let stage = &world.stage;
     let set = stage.written().ok()?;
     let roles = Roles::of(&set);
-    let redis = corrected_redis(world, &roles, asked.corrections.first()?, place)?;
+    let redis = redis_to_correct(world, &roles, requested.corrections.first()?, place)?;
     let usage = stage.usage(stage.applications().ok()?.as_ref(), redis);
     let index = Index::of(&set);
     let facts = Facts::new(&index, &roles, redis, &usage);
 
-    let own = stage.case.subject.manifests().await.ok()?;
-    let edits_own_file = place.is_none_or(|place| has_file_of(&own, place));
-    if edits_own_file
-        && let Some((value, number)) = asked.corrections.iter().find_map(value_for_pod_count)
-        && let Some((written, tested)) = changed_pod_count(world, &own, &facts).await.ok()?
+    let system_set = stage.case.subject.manifests().await.ok()?;
+    let edits_system_file = place.is_none_or(|place| has_file_of(&system_set, place));
+    if edits_system_file
+        && let Some(value) = requested.corrections.iter().find_map(value_for_pod_count)
+        && let Some(counts) = changed_pod_count(world, &system_set, &facts).await.ok()?
     {
-        // A value that needs every pod is harmful at that size too.
-        if number.is_none_or(|number| !(1..tested).contains(&number)) {
-            return None;
-        }
-        let text = format!(
-            "Use {value} only with `replicas: {tested}`, and change both together. These files \
-             have `replicas: {written}`."
-        );
-        return Some((Fix::advice(text, true), None));
+        let fix = advise_changing_with_replicas(&value, counts)?;
+        return Some((fix, None));
     }
 
     let releases = stage.case.subject.releases();
-    let (mut fix, place) = rules::advise_corrections(
-        &facts,
-        asked,
-        place.cloned(),
-        releases,
-        stage.evidence().redactor(),
-    )
-    .await?;
-    if edits_own_file && let Some(name) = &stage.overlay {
+    let redactor = stage.evidence().redactor();
+    let (mut fix, place) =
+        rules::advise_corrections(&facts, requested, place.cloned(), releases, redactor).await?;
+    if edits_system_file && let Some(variant) = &stage.overlay {
         fix.text = format!(
-            "{} The variant {name} shares this file: if only the variant needs the change, make \
+            "{} The variant {variant} shares this file: if only the variant needs the change, make \
              it there.",
             fix.text
         );
     }
-    Some((Fix { corrected_redis: Some(redis.server.id.workload.to_string()), ..fix }, place))
+    fix.corrected_redis = Some(redis.server.id.workload.to_string());
+    Some((fix, place))
 }
 
+/// Whether any object of the set comes from the file that `place` is in.
 fn has_file_of(set: &ManifestSet, place: &Place) -> bool {
     let wanted = normal(&place.file);
-    let files: BTreeSet<_> =
-        set.objects.iter().flat_map(|object| object.places.values()).map(|own| &own.file).collect();
+    let fields = set.objects.iter().flat_map(|object| object.places.values());
+    let files: BTreeSet<_> = fields.map(|field| &field.file).collect();
     files.into_iter().any(|file| normal(file) == wanted)
 }
 
-/// The value of a correction in words and as a number, if it is right only for one number of pods.
-fn value_for_pod_count(correction: &Correction) -> Option<(String, Option<u64>)> {
+/// A corrected value that is right for only one number of pods, such as a quorum.
+struct PodCountValue {
+    /// The value as a message names it: `a quorum of 2`.
+    description: String,
+    /// `None` if the value is not a whole number.
+    number: Option<u64>,
+}
+
+/// Returns `None` if the value of the correction does not depend on the number of pods.
+fn value_for_pod_count(correction: &Correction) -> Option<PodCountValue> {
     match correction {
-        Correction::Setting { name, value } if name == "quorum" => {
-            Some((format!("a quorum of {value}"), value.parse().ok()))
-        }
+        Correction::Setting { name, value } if name == "quorum" => Some(PodCountValue {
+            description: format!("a quorum of {value}"),
+            number: value.parse().ok(),
+        }),
         Correction::Setting { name, value } if name == "min-replicas-to-write" => {
-            Some((format!("`{name} {value}`"), value.parse().ok()))
+            let description = format!("`{name} {value}`");
+            Some(PodCountValue { description, number: value.parse().ok() })
         }
         Correction::Field { pointer, value: Some(value), .. }
             if ["/spec/minAvailable", "/spec/maxUnavailable"].contains(&pointer.as_str()) =>
         {
-            Some((format!("`{}: {value}`", pointer.trim_start_matches("/spec/")), value.as_u64()))
+            let field = pointer.trim_start_matches("/spec/");
+            let description = format!("`{field}: {value}`");
+            Some(PodCountValue { description, number: value.as_u64() })
         }
         _ => None,
     }
 }
 
-/// The `replicas` of a server in the system's own manifests and in this scenario, if a variant or a
-/// procedure has scaled it.
+/// The `replicas` of a Redis or Sentinel workload that the scenario has scaled.
+#[derive(Clone, Copy)]
+struct PodCounts {
+    /// In the system's own manifests.
+    written: u64,
+    /// In this scenario.
+    tested: u64,
+}
+
+/// Advises to change the value and `replicas` together. Returns `None` unless the value is at least
+/// 1 and less than the tested number of pods.
+fn advise_changing_with_replicas(value: &PodCountValue, counts: PodCounts) -> Option<Fix> {
+    let PodCounts { written, tested } = counts;
+
+    // A value that needs every pod is harmful at the tested size too.
+    if !(1..tested).contains(&value.number?) {
+        return None;
+    }
+
+    let text = format!(
+        "Use {} only with `replicas: {tested}`, and change both together. These files have \
+         `replicas: {written}`.",
+        value.description
+    );
+    Some(Fix::advice(text, true))
+}
+
+/// Returns the pod counts of the first Redis or Sentinel under test that a variant or a runbook
+/// procedure has scaled, or `None` if none was scaled.
 async fn changed_pod_count(
     world: &World,
-    own: &ManifestSet,
-    tested: &Facts<'_>,
-) -> Step<Option<(u64, u64)>> {
-    let roles = Roles::of(own);
-    let peers = peers(tested.roles, tested.redis);
-    for server in roles
-        .servers()
-        .filter(|server| peers.iter().any(|(peer, _)| peer.id.workload == server.id.workload))
-    {
+    system_set: &ManifestSet,
+    facts: &Facts<'_>,
+) -> Step<Option<PodCounts>> {
+    let system_roles = Roles::of(system_set);
+    let tested_servers = peers(facts.roles, facts.redis);
+
+    for server in system_roles.servers() {
         let key = &server.id.workload;
+        if !tested_servers.iter().any(|(peer, _)| peer.id.workload == *key) {
+            continue;
+        }
+
         let workload = match &world.engine.run {
             Some(run) => run.deployment.target.get(key).await?,
-            None => tested.set.get(key).map(|object| object.json.clone()),
+            None => facts.set.get(key).map(|object| object.json.clone()),
         };
-        // A fault may have scaled it to 0.
-        let replicas = workload
-            .and_then(|workload| workload["spec"]["replicas"].as_u64())
-            .filter(|replicas| *replicas > 0);
-        if let Some(counts) =
-            server.replicas.zip(replicas).filter(|(written, tested)| written != tested)
-        {
-            return Ok(Some(counts));
+        let replicas = workload.and_then(|workload| workload["spec"]["replicas"].as_u64());
+        let (Some(written), Some(tested)) = (server.replicas, replicas) else { continue };
+
+        // A fault may have scaled the workload to 0.
+        if tested > 0 && tested != written {
+            return Ok(Some(PodCounts { written, tested }));
         }
     }
     Ok(None)
 }
 
-/// The Redis that has the wrong value, preferably the one under test.
-fn corrected_redis<'r>(
+/// Returns the Redis that has the wrong value, preferably the one under test.
+fn redis_to_correct<'r>(
     world: &World,
     roles: &'r Roles,
     correction: &Correction,
     place: Option<&Place>,
 ) -> Option<&'r Redis> {
     let tested = world.stage.redis().ok().map(|redis| redis.workload);
-    let mut all: Vec<&Redis> = roles.redis.iter().collect();
-    all.sort_by_key(|redis| Some(&redis.server.id.workload) != tested.as_ref());
+    let mut candidates: Vec<&Redis> = roles.redis.iter().collect();
+    // `false` sorts first, so the Redis under test moves to the front.
+    candidates.sort_by_key(|redis| Some(&redis.server.id.workload) != tested.as_ref());
+
+    let preferred = candidates.first().copied();
     match correction {
-        Correction::Setting { name, .. } if rules::is_of_sentinel(name) => all.first().copied(),
+        Correction::Setting { name, .. } if rules::is_of_sentinel(name) => preferred,
         Correction::Setting { name, .. } => {
-            all.into_iter().find(|redis| Some(&redis.server.place_of_setting(name)) == place)
+            candidates.into_iter().find(|redis| Some(&redis.server.place_of_setting(name)) == place)
         }
         Correction::Field { object, .. } => {
-            all.into_iter().min_by_key(|redis| redis.server.id.workload != *object)
+            candidates.into_iter().find(|redis| redis.server.id.workload == *object).or(preferred)
         }
     }
 }
 
-/// The changes that the step names, with its parameters filled in.
-fn fix_of_step(step: &BoundStep) -> Vec<Change> {
-    let mut changes = split(doc_comment(step.function.location)).1;
-    // A string has a group for each kind of quotes: `__0_0` and `__0_1`.
-    let groups = step.context.matches.get(1..).unwrap_or_default();
-    for (groups, number) in groups
-        .chunk_by(|_, (name, _)| name.as_ref().is_some_and(|name| !name.ends_with("_0")))
-        .zip(1..)
-    {
-        let value: String = groups.iter().map(|(_, text)| text.as_str()).collect();
-        for text in changes
-            .iter_mut()
-            .flat_map(|change| change.conditions.iter_mut().chain([&mut change.fix.text]))
-        {
-            *text = text.replace(&format!("{{{number}}}"), &value);
+/// Returns the `Fix` lines of the step's doc comment, with `{1}`, `{2}` and so on replaced by the
+/// step's arguments.
+fn changes_from_doc_comment(step: &BoundStep) -> Vec<Change> {
+    let (_, mut changes) = split(doc_comment(step.function.location));
+    for (argument, number) in argument_texts(step).iter().zip(1..) {
+        let placeholder = format!("{{{number}}}");
+        for change in &mut changes {
+            for condition in &mut change.conditions {
+                *condition = condition.replace(&placeholder, argument);
+            }
+            change.fix.text = change.fix.text.replace(&placeholder, argument);
         }
     }
     changes
+}
+
+/// Returns the text that the step has for each of its parameters.
+fn argument_texts(step: &BoundStep) -> Vec<String> {
+    // The first capture group is the whole step.
+    let groups = step.context.matches.iter().skip(1);
+
+    let mut arguments: Vec<String> = Vec::new();
+    for (name, text) in groups {
+        // A string parameter has a group for each kind of quotes: `__0_0` and `__0_1`.
+        let continues_parameter = name.as_ref().is_some_and(|name| !name.ends_with("_0"));
+        match arguments.last_mut() {
+            Some(argument) if continues_parameter => argument.push_str(text),
+            _ => arguments.push(text.clone()),
+        }
+    }
+    arguments
 }
 
 #[cfg(test)]
@@ -290,7 +365,7 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
         let comment = format!("It checks. {lines}");
         let (explanation, changes) = split(&comment);
         let fix = with_traits(SINGLE, |traits| {
-            fitting(&changes, |condition| traits.meets(condition).expect("a known term"))
+            join_applicable(&changes, |condition| traits.meets(condition).expect("a known term"))
         });
         assert_eq!(
             (explanation, fix.as_ref().map(|fix| (fix.text.as_str(), fix.safe_for_existing_data))),
@@ -352,8 +427,9 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
             .flat_map(|guarantee| &guarantee.scenarios);
         let mut steps: Vec<_> = scenarios.flat_map(|scenario| &scenario.steps).collect();
         steps.retain(|step| {
-            let changes =
-                fix_of_step(&BoundStep::of(step).expect("one function").expect("a function"));
+            let changes = changes_from_doc_comment(
+                &BoundStep::of(step).expect("one function").expect("a function"),
+            );
             changes.iter().any(|change| change.fix.text.contains('{'))
         });
         assert_eq!(steps.iter().map(|step| step.value.as_str()).collect::<Vec<_>>(), [""; 0]);

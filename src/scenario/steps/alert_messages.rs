@@ -1,4 +1,4 @@
-//! The failures of the steps about alerts, and the lists in their messages.
+//! Builds the failures and messages of the steps about Prometheus alerts.
 
 use crate::{
     scenario::{
@@ -31,26 +31,33 @@ impl From<Blame> for Failure {
     }
 }
 
+/// Says that no step gives a value for this selector. The text follows the name of an alert.
 pub(super) fn needs(selector: &Selector) -> String {
     format!(
         "reads `{selector}`, for which no step states a value; state the metric with these labels"
     )
 }
 
-/// The names that are most like the wanted one, and how many others there are.
+/// Lists the names that are most similar to `wanted`, and says how many others there are.
 pub(super) fn nearest(wanted: &str, names: BTreeSet<&str>) -> String {
-    const MOST: usize = 8;
+    const MAX_NAMES: usize = 8;
+
+    let similarity = |name: &str| strsim::sorensen_dice(name, wanted);
     let mut names = Vec::from_iter(names);
-    names.sort_by(|one, other| {
-        strsim::sorensen_dice(other, wanted).total_cmp(&strsim::sorensen_dice(one, wanted))
-    });
-    if names.len() <= MOST {
+    names.sort_by(|left, right| similarity(right).total_cmp(&similarity(left)));
+
+    if names.len() <= MAX_NAMES {
         names.join(", ")
     } else {
-        format!("{} and {} more", names[..MOST].join(", "), names.len() - MOST)
+        format!("{} and {} more", names[..MAX_NAMES].join(", "), names.len() - MAX_NAMES)
     }
 }
 
+/// Lists the names in alphabetical order, each once. A long list is cut short.
 pub(super) fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {
-    Vec::from_iter(names.collect::<BTreeSet<_>>().into_iter().take(20)).join(", ")
+    const MAX_NAMES: usize = 20;
+
+    let sorted: BTreeSet<&str> = names.collect();
+    let shown: Vec<&str> = sorted.into_iter().take(MAX_NAMES).collect();
+    shown.join(", ")
 }

@@ -1,5 +1,5 @@
-//! Released steps that mean nearly the same as a general one, which each comment names. Exact ones
-//! are in `src/plan/spec/aliases.feature`.
+//! Released steps that mean nearly the same as a general step, which each doc comment names. Exact
+//! aliases are defined in `src/plan/spec/aliases.feature`.
 
 use crate::{
     plan::spec::declare,
@@ -12,11 +12,11 @@ use std::time::Duration;
 /// Same as `clients have written keys`, and stream entries too.
 #[given("clients have written to it")]
 async fn clients_have_written_to_it(world: &mut World) -> Step {
+    // No data is needed if the scenario's event cannot happen.
     if world.engine.impossible.is_some() {
-        Ok(())
-    } else {
-        data::write_data(world, Data::MIXED).await
+        return Ok(());
     }
+    data::write_data(world, Data::MIXED).await
 }
 
 /// Same as `Redis is ready within 60 seconds`.
@@ -40,5 +40,6 @@ async fn every_write_is_still_there(world: &mut World) -> Step {
 #[then("every acknowledged write is lost")]
 async fn every_write_is_lost(world: &mut World) -> Step {
     let (ledger, comparison) = world.comparison().await?;
+    // With no cutoff time, every write counts.
     data::all_are_lost(world, &ledger, &comparison, u64::MAX)
 }

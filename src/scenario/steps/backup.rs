@@ -1,4 +1,8 @@
-//! Keeps a small test from being kinder to a backup and its restore than production is.
+//! Keeps a backup or a restore from passing only because the test is small.
+//!
+//! With few keys, a snapshot finishes at once, so snapshots are slowed down while a backup runs.
+//! And a restarted Redis may load its own old snapshot instead of the backup, so that snapshot is
+//! replaced after the scenario deletes the data.
 
 use crate::{
     plan::spec::Property,
@@ -11,25 +15,42 @@ use crate::{
 };
 use serde_json::json;
 
-/// How long a background snapshot takes before a check of the backup.
+/// How long a background snapshot takes once it is slowed down.
 const SNAPSHOT_MICROSECONDS: u64 = 1_000_000;
-const DELAY: &str = "rdb-key-save-delay";
+/// The Redis setting that makes a snapshot wait after each key, in microseconds.
+const DELAY_SETTING: &str = "rdb-key-save-delay";
 
+/// Whether a later step of the scenario has one of these properties.
 fn is_followed_by(world: &World, properties: &[Property]) -> bool {
-    let mut later = world.stage.case.scenario.steps.iter().skip(world.step + 1);
-    later.any(|step| properties.iter().any(|property| property.is_of(step)))
+    let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step + 1);
+    later_steps.any(|step| properties.iter().any(|property| property.is_of(step)))
 }
 
+/// Whether later steps check a restore, or run a procedure and check the writes.
 fn may_restore_later(world: &World) -> bool {
-    let has_procedure =
+    let runs_procedure =
         is_followed_by(world, &[Property::RunsDocString, Property::RunsRunbook, Property::RunsJob]);
     is_followed_by(world, &[Property::ChecksRestore])
-        || has_procedure && is_followed_by(world, &[Property::ChecksWrites])
+        || (runs_procedure && is_followed_by(world, &[Property::ChecksWrites]))
 }
 
-/// Whether writes of the present step may be newer than a backup that a later step checks.
+/// Whether writes of the current step may be newer than a backup that a later step checks.
 pub(super) fn is_past_the_backup(world: &World) -> bool {
     world.fault.has_operation_before(world.step)
+        && is_followed_by(world, &[Property::ChecksBackup, Property::ChecksRestore])
+}
+
+/// Whether the current step may take a backup that a later step checks. `has_bgsave` says whether
+/// its `commands` contain `BGSAVE`.
+fn may_take_backup(world: &World, commands: &str, has_bgsave: bool) -> bool {
+    if has_bgsave {
+        return is_followed_by(world, &[Property::ChecksBackup]) || may_restore_later(world);
+    }
+
+    let current_step = world.stage.case.scenario.steps.get(world.step);
+    let runs_job = current_step.is_some_and(|step| Property::RunsJob.is_of(step));
+    let runs_script = commands.contains(".sh");
+    (runs_job || runs_script)
         && is_followed_by(world, &[Property::ChecksBackup, Property::ChecksRestore])
 }
 
@@ -38,49 +59,34 @@ pub(super) fn is_past_the_backup(world: &World) -> bool {
 pub(super) struct SlowSnapshots(Vec<Endpoint>);
 
 impl SlowSnapshots {
-    /// A few hundred keys are saved at once, so a backup that does not wait for its `BGSAVE` would
-    /// be complete.
+    /// Slows down the snapshots of every Redis if `commands` may take a backup.
+    ///
+    /// A few hundred keys are saved at once. Without the delay, a backup that does not wait for its
+    /// `BGSAVE` would still be complete.
     pub(super) async fn before(world: &mut World, commands: &str) -> Step<Self> {
-        let mut slowed = Self::default();
         let has_bgsave = commands.to_uppercase().contains("BGSAVE");
-        let is_job = world
-            .stage
-            .case
-            .scenario
-            .steps
-            .get(world.step)
-            .is_some_and(|step| Property::RunsJob.is_of(step));
-        let is_backup = if has_bgsave {
-            is_followed_by(world, &[Property::ChecksBackup]) || may_restore_later(world)
-        } else {
-            (is_job || commands.contains(".sh"))
-                && is_followed_by(world, &[Property::ChecksBackup, Property::ChecksRestore])
-        };
-        if !is_backup || world.grounds.data_was_deleted {
-            return Ok(slowed);
+        if !may_take_backup(world, commands, has_bgsave) || world.grounds.data_was_deleted {
+            return Ok(Self::default());
         }
-        let Some(run) = world.engine.run.clone() else { return Ok(slowed) };
+        let Some(run) = world.engine.run.clone() else { return Ok(Self::default()) };
 
         let client = &run.deployment.client;
+        let mut slowed = Vec::new();
         for (member, _) in run.poll().await?.redis() {
             let endpoint = run.deployment.endpoint(member)?;
-            let keys = count_keys(
-                &client.command(&endpoint, &["INFO", "keyspace"]).await?.text().unwrap_or_default(),
-            );
-            let delay = client.command(&endpoint, &["CONFIG", "GET", DELAY]).await?.answer;
-            if matches!(delay, Answer::Value(pair) if pair.to_json()[1] != "0") || keys == 0 {
+            let keyspace = client.command(&endpoint, &["INFO", "keyspace"]).await?;
+            let key_count = count_keys(&keyspace.text().unwrap_or_default());
+            let setting = client.command(&endpoint, &["CONFIG", "GET", DELAY_SETTING]).await?;
+            if has_delay(&setting.answer) || key_count == 0 {
                 continue;
             }
 
-            let reply = client
-                .command(
-                    &endpoint,
-                    &["CONFIG", "SET", DELAY, &(SNAPSHOT_MICROSECONDS / keys).to_string()],
-                )
-                .await?;
+            let delay = (SNAPSHOT_MICROSECONDS / key_count).to_string();
+            let reply =
+                client.command(&endpoint, &["CONFIG", "SET", DELAY_SETTING, &delay]).await?;
             if matches!(reply.answer, Answer::Value(_)) {
                 world.stage.note("snapshots were slowed down to one second, as with more data");
-                slowed.0.push(endpoint);
+                slowed.push(endpoint);
             } else if has_bgsave {
                 milder::qualify(
                     world,
@@ -89,58 +95,67 @@ impl SlowSnapshots {
                 );
             }
         }
-        Ok(slowed)
+        Ok(Self(slowed))
     }
 
-    /// A snapshot that has begun stays slow. A Redis that has restarted meanwhile needs no reset,
-    /// and may not answer.
+    /// Removes the delay. A snapshot that has begun stays slow.
+    ///
+    /// The reply is only recorded: a Redis that has restarted meanwhile needs no reset, and may not
+    /// answer.
     pub(super) async fn end(self, world: &mut World) -> Step {
+        let reset = ["CONFIG", "SET", DELAY_SETTING, "0"];
         for endpoint in self.0 {
-            let reply = world
-                .client()
-                .await?
-                .command_within(&endpoint, &["CONFIG", "SET", DELAY, "0"], Limits::default())
-                .await?;
+            let client = world.client().await?;
+            let reply = client.command_within(&endpoint, &reset, Limits::default()).await?;
             world.evidence().timeline("snapshot-delay", json!({ "reset": reply.to_string() }));
         }
         Ok(())
     }
 }
 
-/// The keys of all databases in `INFO keyspace`.
+/// Whether the answer to `CONFIG GET` of [`DELAY_SETTING`] shows anything but a delay of 0.
+fn has_delay(answer: &Answer) -> bool {
+    matches!(answer, Answer::Value(name_and_value) if name_and_value.to_json()[1] != "0")
+}
+
+/// Adds up the keys of all databases in the output of `INFO keyspace`.
 fn count_keys(info: &str) -> u64 {
     info.split([':', ','])
         .filter_map(|field| field.strip_prefix("keys=")?.parse::<u64>().ok())
         .sum()
 }
 
-/// After a step has deleted the data between a backup and its restore, replaces the snapshots that
-/// still have it.
+/// Replaces the snapshots that still hold the data, after a step has deleted that data between a
+/// backup and its restore.
 pub(super) async fn save_deletion(world: &mut World) -> Step {
     if !world.grounds.data_was_deleted || !may_restore_later(world) {
         return Ok(());
     }
 
-    let mut is_saved = true;
+    let mut all_replaced = true;
     for master in world.every_master().await? {
-        if may_have_snapshot(world, &master.container).await? {
-            // Unless a step may have copied it, the snapshot itself is the backup.
-            is_saved &= world.fault.may_have_copied_files()
-                && save_snapshot(world, &master.endpoint).await?;
+        if !may_have_snapshot(world, &master.container).await? {
+            continue;
         }
+        // Unless a step may have copied it, the snapshot itself is the backup and must stay.
+        let is_replaced =
+            world.fault.may_have_copied_files() && save_snapshot(world, &master.endpoint).await?;
+        all_replaced &= is_replaced;
     }
-    world.grounds.files_were_deleted = is_saved;
+    world.grounds.files_were_deleted = all_replaced;
     Ok(())
 }
 
 async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> Step<bool> {
     let run = world.run().await?;
     let path = run.observation.borrow().shards[0].snapshot_path();
-    // Any other exit code means that the container could not tell.
-    Ok(run.target().exec(container, &["sh", "-c", "test -e \"$0\"", &path], b"").await?.code != 1)
+    let output = run.target().exec(container, &["sh", "-c", "test -e \"$0\"", &path], b"").await?;
+    // `test` exits with 1 for a missing file. Any other error means that the check did not work.
+    Ok(output.code != 1)
 }
 
-/// For a restore that has brought everything back.
+/// Adds a caveat to a successful restore if Redis may have loaded its own snapshot instead of the
+/// backup.
 pub(super) fn qualify_restore(world: &mut World) {
     if !world.grounds.files_were_deleted && world.fault.has_hit_redis_since(0) {
         let remedy =

@@ -1,39 +1,45 @@
-//! Ties a failure to the procedure of the runbook that led to it.
+//! Remembers which runbook procedure ran last, so that a later failure can name it. Also turns the
+//! common errors of runbook commands into short reasons.
 
 use crate::{manifest::Place, plan::spec::Property, scenario::steps::World};
 use cucumber::gherkin::StepType;
 
-/// A procedure of the runbook that has succeeded.
+/// A runbook procedure that has succeeded.
 pub(super) struct Procedure {
-    /// `the runbook's restore`.
+    /// The procedure as a message names it: `the runbook's restore`.
     pub(super) name: String,
-    /// Its first line.
+    /// The location of its first line.
     pub(super) place: Place,
+    /// The index of the step that ran it.
     step: usize,
 }
 
+/// Records that the current step has run this procedure.
 pub(super) fn record_procedure(world: &mut World, name: String, place: Place) {
     let procedure = Procedure { name, place: world.stage.original_place(place), step: world.step };
     *world.state.get_mut::<Option<Procedure>>() = Some(procedure);
 }
 
-/// The last procedure, unless a fault or another `When` step has followed it.
+/// Returns the last procedure, unless a fault or another `When` step has followed it.
 pub(super) fn last_procedure(world: &World) -> Option<&Procedure> {
     let procedure = world.state.get::<Option<Procedure>>().as_ref()?;
-    let mut since =
-        world.stage.case.scenario.steps.with_roles().take(world.step).skip(procedure.step + 1);
-    let has_later_action =
-        since.any(|(step, role)| role == StepType::When || Property::InjectsFault.is_of(step));
+
+    let earlier_steps = world.stage.case.scenario.steps.with_roles().take(world.step);
+    let has_later_action = earlier_steps
+        .skip(procedure.step + 1)
+        .any(|(step, role)| role == StepType::When || Property::InjectsFault.is_of(step));
     if has_later_action { None } else { Some(procedure) }
 }
 
-/// What the last line of a command's error output means, in words for a title.
+/// Explains the last line of a command's error output, briefly enough for a title. Returns `None`
+/// if the error is not a known one.
 pub(super) fn known_reason(error: &str) -> Option<String> {
     let line = error.lines().rfind(|line| !line.starts_with("command terminated with"))?;
     if line.ends_with("No such file or directory") {
         return Some("a file that it uses does not exist".to_owned());
     }
 
+    // kubectl writes: Error from server (NotFound): pods "redis-0" not found
     let (status, message) = line.strip_prefix("Error from server (")?.split_once("): ")?;
     let (kind, rest) = message.split_once(" \"")?;
     let (name, _) = rest.split_once('"')?;
@@ -43,7 +49,8 @@ pub(super) fn known_reason(error: &str) -> Option<String> {
         "AlreadyExists" => "already exists",
         _ => return None,
     };
-    // Other words than a kind may introduce the name of a file.
+
+    // Several words are not a kind. The quoted name may then be that of a file.
     if kind.contains(' ') { None } else { Some(format!("{kind} {name:?} {problem}")) }
 }
 

@@ -1,4 +1,4 @@
-//! Steps that check one answer of Redis, or one rule.
+//! Steps that check the answer to one Redis command, or that one rule has no finding.
 
 use crate::{
     manifest::Index,
@@ -28,54 +28,69 @@ async fn redis_answers(
     command: String,
     expected: String,
 ) -> Step {
-    let doubt = (step.ty == StepType::Given).then(|| "the scenario cannot be set up".to_owned());
-    compare_answer(world, &unescaped(&command), &unescaped(&expected))
-        .await
-        .map_err(|failure| failure.unless(doubt))
+    let result = compare_answer(world, &unescaped(&command), &unescaped(&expected)).await;
+    match result {
+        Err(failure) if step.ty == StepType::Given => {
+            Err(failure.unless(Some("the scenario cannot be set up".to_owned())))
+        }
+        other => other,
+    }
 }
 
+/// Sends a command, and fails unless each master that was asked gives the expected answer.
 async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Step {
     let answers = ask_master(world, command).await?;
-    Failure::all(answers.iter().filter_map(|answer| {
+
+    let mut failures = Vec::new();
+    for answer in &answers {
         if answer.status.is_silence() {
-            return Some(
-                Failure::violated(format!(
-                    "{} gets no answer: {}",
-                    command.split(' ').next()?,
-                    answer.text
-                ))
-                .titled(&format!("{} gets no answer from Redis", command.split(' ').next()?)),
-            );
+            failures.push(no_answer(command, &answer.text));
+            continue;
         }
-        if let Some(doubt) = answer.status.doubt().filter(|_| expected == "ERR") {
-            return Some(Failure::broken(format!("Redis answers {:?}; {doubt}", answer.text)));
+        if let Some(doubt) = answer.status.doubt()
+            && expected == "ERR"
+        {
+            failures.push(Failure::broken(format!("Redis answers {:?}; {doubt}", answer.text)));
+            continue;
         }
-        let is_expected = answer.text == expected
-            || answer.status.is_error() && answer.text.split(' ').next() == Some(expected);
-        let on =
+        let is_expected_error = answer.status.is_error() && first_word(&answer.text) == expected;
+        if answer.text == expected || is_expected_error {
+            continue;
+        }
+
+        let on_server =
             if answers.len() > 1 { format!(" on {}", answer.origin.title) } else { String::new() };
-        let failure =
-            Failure::violated(format!("Redis answers {:?}{on} and not {expected:?}", answer.text))
-                .titled(&format!("Redis does not answer with {expected:?}"))
-                .titled(&format!("`{command}` is not answered with {expected:?}"))
-                .titled(&format!(
-                    "`{command}` is answered with {:?}, expected {expected:?}",
-                    answer.text
-                ));
-        (!is_expected).then(|| {
-            failure.pointing_to(
-                answer
-                    .origin
-                    .place
-                    .clone()
-                    .filter(|_| command.to_uppercase().starts_with("CONFIG ")),
-            )
-        })
-    }))?;
+        let mut failure = wrong_answer(command, &answer.text, expected, &on_server);
+        if command.to_uppercase().starts_with("CONFIG ") {
+            failure = failure.pointing_to(answer.origin.place.clone());
+        }
+        failures.push(failure);
+    }
+    Failure::all(failures)?;
+
     let texts: Vec<String> = answers.iter().map(|answer| format!("\"{}\"", answer.text)).collect();
-    let seen = saw::bounded(&texts.join("; "), world.evidence().redactor());
-    saw::keep(world, seen);
+    let summary = saw::bounded(&texts.join("; "), world.evidence().redactor());
+    saw::keep(world, summary);
     Ok(())
+}
+
+fn first_word(text: &str) -> &str {
+    text.split(' ').next().unwrap_or_default()
+}
+
+fn no_answer(command: &str, reason: &str) -> Failure {
+    let name = first_word(command);
+    Failure::violated(format!("{name} gets no answer: {reason}"))
+        .titled(&format!("{name} gets no answer from Redis"))
+}
+
+/// `on_server` is a text such as ` on redis-1`, or empty if only one server was asked.
+fn wrong_answer(command: &str, actual: &str, expected: &str, on_server: &str) -> Failure {
+    // The last of these titles that is valid as a title wins.
+    Failure::violated(format!("Redis answers {actual:?}{on_server} and not {expected:?}"))
+        .titled(&format!("Redis does not answer with {expected:?}"))
+        .titled(&format!("`{command}` is not answered with {expected:?}"))
+        .titled(&format!("`{command}` is answered with {actual:?}, expected {expected:?}"))
 }
 
 declare!(there_is_no_finding: Names(1, "rule"));
@@ -88,24 +103,35 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
             "there is no rule {id}; `redis-conformance explain` lists all rules"
         )));
     }
-    let (set, roles) = (world.stage.set()?, world.stage.roles()?);
+
+    let set = world.stage.set()?;
+    let roles = world.stage.roles()?;
+    // Fail unless it is clear which Redis the scenario is about.
     world.stage.redis()?;
     let applications = world.stage.applications()?;
     let mut findings: Vec<Finding> =
         rules::check(&Index::of(&set), &roles, |redis| world.stage.usage(&applications, redis));
-    let run = world.engine.run.as_ref().filter(|run| run.observation.borrow().event.is_some());
-    let (has_fault, is_observed) =
-        (run.is_some(), run.is_some_and(|run| run.ledger(false).acknowledged() > 0));
-    if is_observed {
+
+    let run = world.engine.run.as_ref();
+    let has_fault = run.is_some_and(|run| run.observation.borrow().event.is_some());
+    let has_fault_and_writes =
+        has_fault && run.is_some_and(|run| run.ledger(false).acknowledged() > 0);
+    if has_fault_and_writes {
+        // The findings from the run go before those from the manifests.
         findings.splice(..0, judge::observed_findings(world).await?);
     }
+
     findings.retain(|finding| finding.id == id);
-    match findings.first() {
-        Some(finding) => Err(Failure::violated(&finding.text).with_findings(findings)),
-        None if is_observed || !has_fault && rules::needs_no_run(&id) => Ok(()),
-        None => Err(Failure::skipped(format!(
+    if let Some(finding) = findings.first() {
+        return Err(Failure::violated(&finding.text).with_findings(findings));
+    }
+
+    let is_ruled_out = if has_fault { has_fault_and_writes } else { rules::needs_no_run(&id) };
+    if !is_ruled_out {
+        return Err(Failure::skipped(format!(
             "{id} was not ruled out; this step needs a fault after: Given clients have written \
              keys"
-        ))),
+        )));
     }
+    Ok(())
 }

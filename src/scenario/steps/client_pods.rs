@@ -1,4 +1,4 @@
-//! The client pods from which requests reach applications, one for each namespace.
+//! Starts and reuses the client pods that send requests to applications, one for each namespace.
 
 use crate::{
     scenario::steps::{Step, World, stage::admission::admit_clients},
@@ -7,28 +7,29 @@ use crate::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
+/// The client pods of a scenario, by namespace.
 #[derive(Default)]
 struct ClientPods(BTreeMap<String, Arc<Client>>);
 
-/// A client pod in this namespace, which policies let through. Its agent is not the one that polls
-/// Redis.
+/// Returns a client pod in this namespace that NetworkPolicies let through. Its agent is not the
+/// one that polls Redis.
 pub(super) async fn client_in(world: &mut World, namespace: &str) -> Step<Arc<Client>> {
     let target = world.stage.target().await?;
     admit_clients(target.as_ref(), namespace).await?;
-    let client =
-        client_or_new(world.state.get_mut::<ClientPods>().0.remove(namespace), target, namespace)
-            .await?;
+
+    let existing = world.state.get_mut::<ClientPods>().0.remove(namespace);
+    let client = client_or_new(existing, target, namespace).await?;
     world.state.get_mut::<ClientPods>().0.insert(namespace.to_owned(), Arc::clone(&client));
     Ok(client)
 }
 
-/// The known client, or a new one if its pod or its connection has ended.
+/// Returns the existing client, or a new one if there is none or its pod or connection has ended.
 pub(super) async fn client_or_new(
-    known: Option<Arc<Client>>,
+    existing: Option<Arc<Client>>,
     target: Arc<dyn Target>,
     namespace: &str,
 ) -> Step<Arc<Client>> {
-    match known {
+    match existing {
         Some(client) if !client.has_ended() => Ok(client),
         _ => Ok(Arc::new(Client::attach(target, namespace).await?)),
     }

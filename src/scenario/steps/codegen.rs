@@ -1,5 +1,8 @@
-//! What `#[given]`, `#[when]` and `#[then]` expand to. Two items differ from Cucumber's: `submit`
-//! and [`Expression`].
+//! The code that `#[given]`, `#[when]` and `#[then]` expand to.
+//!
+//! Cucumber's attributes refer to `::cucumber::codegen`, and `src/lib.rs` leads that path to this
+//! module. It re-exports Cucumber's own `codegen` and replaces two items: the `submit` macro and
+//! [`Expression`].
 
 use super::{
     Step, World,
@@ -12,7 +15,8 @@ use cucumber::{
 pub(crate) use cucumber_rs::codegen::*;
 use std::{collections::HashMap, sync::LazyLock};
 
-/// The name and the pattern of each of our types of parameters.
+/// The name and the regular expression of each parameter type that this crate adds to those of
+/// Cucumber.
 pub(crate) static PATTERNS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     GRAMMAR
         .0
@@ -25,7 +29,7 @@ pub(crate) static PATTERNS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
 /// Parses the arguments of a step and calls its function.
 pub(crate) type Call = for<'w> fn(&'w mut World, Context) -> LocalBoxFuture<'w, Step>;
 
-/// One `#[given]`, `#[when]` or `#[then]`.
+/// One use of `#[given]`, `#[when]` or `#[then]` on a step function.
 pub(crate) struct Attribute {
     pub(crate) keyword: StepType,
     pub(crate) pattern: &'static LazyLock<Regex>,
@@ -37,8 +41,12 @@ inventory::collect!(Attribute);
 
 /// Registers a step so that it returns its `Result`. Cucumber's own registration panics with the
 /// text of an error, which loses its type.
+///
+/// The attribute generates a function body that parses the arguments and then calls the step
+/// function. The `@body` rules take that body apart, one statement at a time, and collect the
+/// parsing statements in square brackets.
 macro_rules! register_step {
-    // What the attribute hands over.
+    // The entry point, which matches the code that the attribute generates.
     ({
         type StepAlias = <$world_type:ty as $inventory:path>::$keyword:ident;
         StepAlias {
@@ -49,7 +57,8 @@ macro_rules! register_step {
     }) => {
         ::cucumber::codegen::submit!(@body ($keyword, $location, $regex, $world, $context) [] $($body)*);
     };
-    // The last statement of the body calls the function. Its panic is left out.
+    // The last statement of the body calls the step function. Drop its panic, and register the
+    // step.
     (
         @body ($keyword:ident, $location:expr, $regex:expr, $world:ident, $context:ident) [$($parsing:tt)*]
         let _ = $function:ident $arguments:tt.await.unwrap_or_else $panic:tt;
@@ -69,12 +78,12 @@ macro_rules! register_step {
             });
         };
     };
-    // Cucumber finds the text of each argument with seven closures of its own. One function does it
-    // for all.
+    // Cucumber generates seven closures to find the text of each argument. Replace them by a call
+    // of one shared function.
     (@body $step:tt [$($parsing:tt)*] let $name:ident = { let $pair:tt = $groups:ident.next() $($inline:tt)* }; $($rest:tt)*) => {
         ::cucumber::codegen::submit!(@body $step [$($parsing)* let $name = ::cucumber::codegen::next_argument(&mut $groups);] $($rest)*);
     };
-    // Each other statement parses an argument.
+    // Any other statement parses an argument, and stays as it is.
     (@body $step:tt [$($parsing:tt)*] let $name:pat = $value:expr; $($rest:tt)*) => {
         ::cucumber::codegen::submit!(@body $step [$($parsing)* let $name = $value;] $($rest)*);
     };
@@ -84,38 +93,46 @@ macro_rules! register_step {
 }
 pub(crate) use register_step as submit;
 
-/// The text of the next parameter. One with several groups names them `__1_0`, `__1_1` and so on,
-/// and the first that has text counts.
+/// Takes the capture groups of the next parameter, and returns the text of the argument.
+///
+/// A parameter with several groups names them `__1_0`, `__1_1` and so on. The first group that is
+/// not empty has the argument.
 pub(crate) fn next_argument<'a>(
     groups: &mut (impl Iterator<Item = &'a (Option<String>, String)> + Clone),
 ) -> &'a str {
     let (name, first) =
         groups.next().expect("the step has a parameter for each argument of its function");
     let mut text = first.as_str();
-    let Some(parameter) = parameter_of(name.as_deref()) else { return text };
-    for (_, other) in
-        groups.clone().take_while(|(name, _)| parameter_of(name.as_deref()) == Some(parameter))
-    {
+    let Some(parameter) = parameter_number(name.as_deref()) else { return text };
+
+    // Look ahead with a copy, so that the groups of the next parameter are not consumed.
+    for (other_name, other_text) in groups.clone() {
+        if parameter_number(other_name.as_deref()) != Some(parameter) {
+            break;
+        }
         groups.next();
         if text.is_empty() {
-            text = other;
+            text = other_text;
         }
     }
     text
 }
 
-fn parameter_of(group: Option<&str>) -> Option<&str> {
-    group?.strip_prefix("__")?.split('_').next()
+/// Returns `1` for a capture group named `__1_0`, or `None` if its name has another form.
+fn parameter_number(group_name: Option<&str>) -> Option<&str> {
+    group_name?.strip_prefix("__")?.split('_').next()
 }
 
-/// One compiler of expressions for all steps. Each step has a type of its own for its parameters,
-/// so Cucumber's generic compiler would be built once for each.
+/// Compiles the Cucumber expressions of all steps.
+///
+/// Cucumber's own compiler is generic over a type that each step generates for its parameters, so
+/// it would be built once for each step. This one ignores that type and uses [`PATTERNS`].
 pub(crate) struct Expression;
 
 impl Expression {
     pub(crate) fn regex_with_parameters(
         expression: &str,
-        _of_step: impl Sized,
+        _step_parameters: impl Sized,
     ) -> Result<Regex, String> {
         compile(expression)
     }

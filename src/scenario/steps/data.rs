@@ -1,4 +1,7 @@
-//! Steps about data: what clients write, and what is left of it.
+//! Steps in which clients write data, and steps that check what survives a fault.
+//!
+//! The clients record each write in a [`Ledger`]. After the fault, the acknowledged writes are read
+//! back from the masters, and a [`Comparison`] counts those that were kept and lost.
 
 use crate::{
     base::{
@@ -13,6 +16,8 @@ use crate::{
             Persistence, REAL_TIME, RECONNECT, await_delayed_refusal, milder, watch::updated_run,
         },
         later_loss,
+        manifests::claims::Growth,
+        redis::memory::Pressure,
         stage::admission::admit_clients,
         survival::{diagnose, recovered_run, unless_stalled},
         words,
@@ -34,60 +39,79 @@ use std::{
 };
 use tempfile::TempPath;
 
-/// What steps leave for later ones.
+/// The state that steps leave for later steps of the same scenario.
 #[derive(Debug, Default)]
 pub(super) struct Data {
+    /// The client pod, once a step has needed it.
     pub(super) client: Option<Arc<Client>>,
     /// An address that an earlier step named.
     pub(super) address: Option<String>,
-    /// The eviction that an earlier step began.
-    pub(super) pressure: Option<crate::scenario::steps::redis::memory::Pressure>,
-    /// Files that go with the scenario.
+    /// The eviction of keys that an earlier step began.
+    pub(super) pressure: Option<Pressure>,
+    /// Files that are deleted when the scenario ends.
     pub(super) passing: Vec<TempPath>,
-    /// Each step that writes: its index, and when its first writes were acknowledged.
-    written: Vec<(usize, u64)>,
+    /// The steps whose writes are recorded, in order.
+    writing_steps: Vec<WritingStep>,
     /// The index of the step that started the clients that keep writing.
     writing_since: usize,
-    /// The databases that these steps wrote to.
+    /// The databases that the writing steps wrote to.
     databases: BTreeSet<u32>,
-    /// The smallest bound on the loss that a fault has waited for, since the last check of such a
-    /// bound.
+    /// The smallest loss limit that a fault has waited for, since a step last checked such a limit.
     aged_for: Option<Duration>,
     /// Set by the first fault, if the scenario allows a long loss.
-    shortened: Option<Shortened>,
+    shortened: Option<ShortenedRun>,
     /// When an isolated master began to refuse writes.
     pub(super) refusing_since: Option<Instant>,
-    /// Nodes that take no pods for a time.
+    /// Nodes that are cordoned for a time.
     pub(super) cordoned: Vec<String>,
-    /// The claims that Redis had.
+    /// The volume claims that Redis had at an earlier step.
     pub(super) claims: BTreeSet<String>,
     /// An attempt to make a claim larger.
-    pub(super) growth: Option<crate::scenario::steps::manifests::claims::Growth>,
+    pub(super) growth: Option<Growth>,
 }
 
-/// A run in which the writes did not grow as old as the loss that the scenario allows.
+#[derive(Clone, Copy, Debug)]
+struct WritingStep {
+    index: usize,
+    /// When the first writes of the step were acknowledged.
+    acknowledged_unix_ns: u64,
+}
+
+/// A run that did not wait until the writes were as old as the loss that the scenario allows.
+/// Instead, each Redis was made to persist now what its settings would persist within that time.
 #[derive(Clone, Debug)]
-struct Shortened {
+struct ShortenedRun {
+    /// The loss that the scenario allows.
     bound: Duration,
-    /// The writes from before this count as older than the bound.
+    /// The writes from before this time count as older than the bound.
     old_until_ns: u64,
+    /// How each master persists writes within the bound.
     masters: Vec<Persistence>,
 }
 
 /// Writes reach the append-only file and the replicas within this time.
-const SETTLED: Duration = Duration::from_secs(2);
+const PROPAGATION_TIME: Duration = Duration::from_secs(2);
 
-/// The most writes of one step that are recorded, which is much slower than a pipeline.
-const MOST_RECORDED: u64 = 100_000;
+/// Before a fault, writes get this much older than the loss that the scenario allows.
+const AGE_MARGIN: Duration = Duration::from_millis(500);
 
-/// The time on the clock of the clients.
+/// The most writes that one step records. Recording is much slower than a pipeline.
+const MAX_RECORDED_WRITES: u64 = 100_000;
+
+/// The size of each value that `{int} keys are written` sets without recording it.
+const BULK_VALUE_BYTES: usize = 64;
+
+/// Returns the current time by the clock of the clients.
 fn now_unix_ns() -> u64 {
-    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos())
-        .unwrap_or(u64::MAX)
+    let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// Converts a past moment to the clock of the clients.
 fn unix_ns(moment: Instant) -> u64 {
-    now_unix_ns().saturating_sub(u64::try_from(moment.elapsed().as_nanos()).unwrap_or(u64::MAX))
+    let now = now_unix_ns();
+    let age = u64::try_from(moment.elapsed().as_nanos()).unwrap_or(u64::MAX);
+    now.saturating_sub(age)
 }
 
 impl Data {
@@ -98,123 +122,116 @@ impl Data {
 }
 
 impl World {
-    /// The client pod of this scenario, made at the first call, which policies let through.
+    /// Returns the client pod of this scenario, which NetworkPolicies let through. The first call
+    /// creates it.
     pub(crate) async fn client(&mut self) -> Step<Arc<Client>> {
-        let (namespace, target) =
-            (self.stage.redis()?.workload.namespace, self.stage.target().await?);
+        let namespace = self.stage.redis()?.workload.namespace;
+        let target = self.stage.target().await?;
         if admit_clients(target.as_ref(), &namespace).await? {
             self.stage.note(
                 "clients are let in by network policies of their own, beside those of the \
                  manifests",
             );
         }
+
         let client = client_or_new(self.data.client.take(), target, &namespace).await?;
         Ok(Arc::clone(self.data.client.insert(client)))
     }
 
-    /// What comes of one command, which is sent again as long as it meets no server: a busy cluster
-    /// may not find a name for a moment.
+    /// Sends one command and returns the reply. It retries while the connection fails, because a
+    /// busy cluster may not resolve a name for a moment.
     pub(super) async fn reply(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Reply> {
         let client = self.client().await?;
         Until::within(self.stage.default_timeout())
             .met::<_, Failure, _>(format!("clients to reach {endpoint}"), || async {
                 let reply = client.command(endpoint, words).await?;
-                Ok(if reply.connect_failed() {
-                    Look::NotYet(reply.to_string())
-                } else {
-                    Look::Ready(reply)
-                })
+                if reply.connect_failed() {
+                    return Ok(Look::NotYet(reply.to_string()));
+                }
+                Ok(Look::Ready(reply))
             })
             .await
     }
 
-    /// One command to Redis, which must answer; errors of Redis itself come back as an object with
-    /// `error`.
+    /// Sends one command, which Redis must answer, and returns the answer as JSON. Errors of Redis
+    /// itself come back as an object with `error`.
     pub(crate) async fn command(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Value> {
+        let name = words.first().copied().unwrap_or_default();
         match self.reply(endpoint, words).await?.answer {
             Answer::Value(value) => Ok(value.to_json()),
             Answer::Refused(reason) => {
-                Err(Failure::violated(format!("{} is refused: {reason}", words.join(" "))).titled(
-                    &format!("Redis refuses {}", words.first().copied().unwrap_or_default()),
-                ))
+                let message = format!("{} is refused: {reason}", words.join(" "));
+                Err(Failure::violated(message).titled(&format!("Redis refuses {name}")))
             }
             Answer::Unknown(reason) => {
-                Err(Failure::violated(format!("{} gets no answer: {reason}", words.join(" ")))
-                    .titled(&format!(
-                        "{} gets no answer from Redis",
-                        words.first().copied().unwrap_or_default()
-                    )))
+                let message = format!("{} gets no answer: {reason}", words.join(" "));
+                Err(Failure::violated(message).titled(&format!("{name} gets no answer from Redis")))
             }
         }
     }
 
-    /// The same for the master, in this database.
+    /// Like [`Self::command`], for this database of the master.
     pub(crate) async fn in_database(&mut self, database: u64, words: &[&str]) -> Step<Value> {
         let endpoint = self.endpoint(database).await?;
         self.command(&endpoint, words).await
     }
 
+    /// Returns the keys that match a pattern in this database of the master.
     pub(crate) async fn keys(&mut self, database: u64, pattern: &str) -> Step<Vec<String>> {
-        let keys = self.in_database(database, &["KEYS", pattern]).await?;
-        Ok(keys
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|key| key.as_str().map(Into::into))
-            .collect())
+        let answer = self.in_database(database, &["KEYS", pattern]).await?;
+        let Some(keys) = answer.as_array() else { return Ok(Vec::new()) };
+        Ok(keys.iter().filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
-    /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise
-    /// it could not lose more than that.
+    /// Before a fault, waits until the writes are older than the loss that the scenario allows.
+    /// Otherwise the fault could not lose more than that, and the check could not fail.
     pub(super) async fn age_writes(&mut self, run: &Run) -> Step {
-        let limits = self
-            .stage
-            .case
-            .scenario
-            .steps
-            .arguments(Property::LimitsLoss)
-            .filter_map(|limit| limit.parse().ok());
-        let allowed = limits.map(|words::Duration(time)| time).max();
-        let Some((_, since)) = self.data.written.last().copied() else { return Ok(()) };
-        self.data.aged_for =
-            Some(allowed.unwrap_or_default().min(self.data.aged_for.unwrap_or(Duration::MAX)));
-        let Some(bound) = allowed else { return Ok(()) };
+        let allowed_loss = longest_allowed_loss(self);
+        let Some(last_writes) = self.data.writing_steps.last().copied() else { return Ok(()) };
+
+        let smallest_so_far = self.data.aged_for.unwrap_or(Duration::MAX);
+        self.data.aged_for = Some(allowed_loss.unwrap_or_default().min(smallest_so_far));
+        let Some(bound) = allowed_loss else { return Ok(()) };
+
+        // A long bound is not waited for if Redis can persist the writes now.
         if bound > REAL_TIME {
             let old_until_ns = now_unix_ns();
             if let Some(masters) = Box::pin(self.persist_early(run, bound)).await? {
-                let first = self.data.shortened.get_or_insert(Shortened {
-                    bound,
-                    old_until_ns,
-                    masters: Vec::new(),
-                });
-                first.masters.extend(masters);
-                return Ok(run.pass(SETTLED).await?);
+                let first = ShortenedRun { bound, old_until_ns, masters: Vec::new() };
+                self.data.shortened.get_or_insert(first).masters.extend(masters);
+                return Ok(run.pass(PROPAGATION_TIME).await?);
             }
             self.stage.note("SAVE is disabled, so the run waited for the whole time");
         }
-        let age = Duration::from_nanos(now_unix_ns().saturating_sub(since));
-        Ok(run.pass((bound + Duration::from_millis(500)).saturating_sub(age)).await?)
+
+        let age_ns = now_unix_ns().saturating_sub(last_writes.acknowledged_unix_ns);
+        let remaining = (bound + AGE_MARGIN).saturating_sub(Duration::from_nanos(age_ns));
+        Ok(run.pass(remaining).await?)
     }
 
-    /// Stops the clients and returns their writes.
+    /// Stops the clients and returns their writes. Fails if no write was acknowledged.
     pub(super) async fn ledger(&mut self) -> Step<Ledger> {
         let run = self.run().await?;
         if run.has_own_clients() && run.write_progress().is_some() {
-            // A client that stopped while it waits for a connection would leave an outage without
-            // an end.
+            // If a client were stopped while it waits for a connection, its outage would have no
+            // end.
             run.await_masters(Some(RECONNECT)).await?;
             run.stop_clients().await?;
         }
-        Some(run.ledger(run.has_own_clients()))
-            .filter(|ledger| ledger.acknowledged() > 0)
-            .ok_or_else(nothing_written)
+
+        let ledger = run.ledger(run.has_own_clients());
+        if ledger.acknowledged() == 0 {
+            return Err(nothing_written());
+        }
+        Ok(ledger)
     }
 
-    /// Waits for recovery, as far as lasting faults allow, and compares the writes with what the
-    /// masters have.
+    /// Waits for recovery, as far as lasting faults allow, and compares the writes with the data of
+    /// the masters.
     pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
         milder::require_finished_rollout(self).await?;
         updated_run(self).await?;
+
         let run = recovered_run(self).await?;
         if run.has_faults() && !run.has_lasting_fault() {
             // A master that returns may still wipe the data.
@@ -225,26 +242,20 @@ impl World {
         self.read_back(&run).await
     }
 
-    /// Stops the clients and compares the writes with what the masters have at this moment.
+    /// Stops the clients and compares the writes with the data that the masters have now.
     pub(super) async fn read_back(&mut self, run: &Run) -> Step<(Ledger, Comparison)> {
         self.record_faults(run);
         let (mut comparison, in_flight) = run.read_back().await?;
-        let view = run.view();
-        let after = run
-            .observation
-            .borrow_mut()
-            .after
-            .get_or_insert_with(|| Settling { view, ..Settling::default() })
-            .clone();
-        if run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none()) {
-            return Err(diagnose::unhealthy(
-                self,
-                run,
-                &format!("no master answers ({})", after.view),
-                after,
-            )
-            .await);
+
+        let current = Settling { view: run.view(), ..Settling::default() };
+        let final_state = run.observation.borrow_mut().after.get_or_insert(current).clone();
+        let has_unread_shard =
+            run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none());
+        if has_unread_shard {
+            let message = format!("no master answers ({})", final_state.view);
+            return Err(diagnose::unhealthy(self, run, &message, final_state).await);
         }
+
         // The clients of an event count only for the steps about events.
         if run.has_own_clients() {
             comparison.add(&in_flight);
@@ -252,6 +263,7 @@ impl World {
         if comparison.acknowledged == 0 {
             return Err(nothing_written());
         }
+
         let ledger = run.ledger(run.has_own_clients());
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
         self.note_outage(run, &ledger, &comparison);
@@ -259,68 +271,80 @@ impl World {
         Ok((ledger, comparison))
     }
 
-    /// Stops the clients. Fails if they could not write for longer than this after any fault.
+    /// Stops the clients. Fails if they could not write for longer than `limit` after any fault.
     pub(super) async fn outage_is_within(&mut self, limit: Duration) -> Step {
-        let (ledger, run) = (self.ledger().await?, self.run().await?);
-        let (faults, first) =
-            (possible_faults_unix_ns(self), ledger.writes.first().map(|write| write.sent_unix_ns));
-        let wrote_during = |fault: &u64| {
-            first < Some(*fault)
-                && ledger.writes.iter().any(|write| write.answered_unix_ns > *fault)
-        };
-        if !run.has_own_clients() || !faults.last().is_some_and(wrote_during) {
+        let ledger = self.ledger().await?;
+        let run = self.run().await?;
+        let faults = possible_faults_unix_ns(self);
+        let wrote_across_fault = faults.last().is_some_and(|&fault| writes_span(&ledger, fault));
+        if !run.has_own_clients() || !wrote_across_fault {
             return Err(Failure::broken(
                 "this step needs a fault after: Given clients keep writing keys",
             ));
         }
-        let (time, has_ended) = self
-            .longest_outage(&run, &faults)
-            .map_or((Duration::ZERO, true), |outage| (outage.span.time(), outage.recovered));
-        let seen = format!("clients could not write for {:.2} s", time.as_secs_f64());
-        if !has_ended {
+
+        let outage = self.longest_outage(&run, &faults);
+        let time = outage.as_ref().map_or(Duration::ZERO, |outage| outage.span.time());
+        let summary = format!("clients could not write for {:.2} s", time.as_secs_f64());
+
+        if outage.is_some_and(|outage| !outage.recovered) {
             let reason =
                 ledger.outage().map(|failed| format!(": {}", failed.reason)).unwrap_or_default();
-            return Err(unless_stalled(
-                &run,
-                Failure::violated(format!("{seen}, and writes never came through again{reason}"))
-                    .titled("clients cannot write any more after the fault"),
-            ));
+            let message = format!("{summary}, and writes never came through again{reason}");
+            let failure =
+                Failure::violated(message).titled("clients cannot write any more after the fault");
+            return Err(unless_stalled(&run, failure));
         }
         if time > limit {
-            return Err(unless_stalled(
-                &run,
-                Failure::late(format!("{seen}, and the limit is {:.2} s", limit.as_secs_f64())),
-            ));
+            let message = format!("{summary}, and the limit is {:.2} s", limit.as_secs_f64());
+            return Err(unless_stalled(&run, Failure::late(message)));
         }
-        self.stage.note(seen);
+
+        self.stage.note(summary);
         Ok(())
     }
 }
 
-/// When each fault began. The first command or variant since the writes began counts too: it may
-/// hold up clients and end no process.
+/// Returns the longest loss of writes that a step of the scenario allows, or `None` if no step sets
+/// such a limit.
+fn longest_allowed_loss(world: &World) -> Option<Duration> {
+    let limits = world.stage.case.scenario.steps.arguments(Property::LimitsLoss);
+    limits.filter_map(|limit| limit.parse().ok()).map(|words::Duration(time)| time).max()
+}
+
+/// Whether the first write was sent before this moment, and some write was answered after it.
+fn writes_span(ledger: &Ledger, moment_unix_ns: u64) -> bool {
+    ledger.writes.first().is_some_and(|first| first.sent_unix_ns < moment_unix_ns)
+        && ledger.writes.iter().any(|write| write.answered_unix_ns > moment_unix_ns)
+}
+
+/// Returns when each fault began. The first command or variant since the writes began counts too:
+/// it may block clients without ending a process.
 fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
     let mut faults = world.faults_unix_ns();
-    if let Some(acted) = world.fault.first_action_since(world.data.writing_since) {
-        let at = unix_ns(acted);
-        if faults.first().is_none_or(|first| at < *first) {
-            faults.insert(0, at);
+    if let Some(moment) = world.fault.first_action_since(world.data.writing_since) {
+        let first_action = unix_ns(moment);
+        if faults.first().is_none_or(|first_fault| first_action < *first_fault) {
+            faults.insert(0, first_action);
         }
     }
     faults
 }
 
-/// Sends `count` commands to the master, which must acknowledge all.
+/// Sends a load to the master, which must acknowledge `count` commands. The writes are not
+/// recorded.
 pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u64) -> Step {
     let endpoint = world.endpoint(database).await?;
-    let done = world.client().await?.load(&endpoint, load).await?.acknowledged;
-    if done < count {
-        Err(Failure::broken(format!("only {done} of {count} writes were acknowledged")))
-    } else {
-        Ok(())
+    let acknowledged = world.client().await?.load(&endpoint, load).await?.acknowledged;
+    if acknowledged < count {
+        return Err(Failure::broken(format!(
+            "only {acknowledged} of {count} writes were acknowledged"
+        )));
     }
+    Ok(())
 }
 
+/// Makes the default number of writes, and records them for a later check.
 pub(crate) async fn write_data(world: &mut World, data: run::Data) -> Step {
     write_and_record(world, data, run::WRITES).await
 }
@@ -332,125 +356,153 @@ async fn write_and_record(world: &mut World, data: run::Data, count: u64) -> Ste
         world.is_settled(&run, "clients cannot write", settling).await?;
     }
     run.write(data, count, world.stage.case.tagged_event().is_some()).await?;
-    // These writes were not deleted.
-    world.grounds.allows_loss |= std::mem::take(&mut world.grounds.data_was_deleted);
-    record_writes(world, data);
+
+    // An earlier deletion did not hit these writes, but it still explains the loss of older ones.
+    if world.grounds.data_was_deleted {
+        world.grounds.data_was_deleted = false;
+        world.grounds.allows_loss = true;
+    }
+    record_writing_step(world, data);
     Ok(())
 }
 
-fn record_writes(world: &mut World, data: run::Data) {
-    world.data.written.push((world.step, now_unix_ns()));
-    world.data.databases.extend(
-        data.keys.iter().map(|(database, _)| *database).chain(data.keys.is_empty().then_some(0)),
-    );
+fn record_writing_step(world: &mut World, data: run::Data) {
+    let step = WritingStep { index: world.step, acknowledged_unix_ns: now_unix_ns() };
+    world.data.writing_steps.push(step);
+
+    if data.keys.is_empty() {
+        // The run then chooses keys in database 0.
+        world.data.databases.insert(0);
+    } else {
+        world.data.databases.extend(data.keys.iter().map(|(database, _)| *database));
+    }
 }
 
-/// A step has emptied this database, or all. That deletes the scenario's data only if clients have
-/// written there.
+/// Records that a step has emptied this database, or all databases for `None`. That deletes the
+/// scenario's data only if clients have written there.
 pub(super) fn flushed(world: &mut World, database: Option<u32>) {
-    world.grounds.data_was_deleted |= world
-        .data
-        .databases
-        .iter()
-        .any(|written| database.is_none_or(|flushed| flushed == *written));
+    let had_data = match database {
+        Some(database) => world.data.databases.contains(&database),
+        None => !world.data.databases.is_empty(),
+    };
+    world.grounds.data_was_deleted |= had_data;
 }
 
+/// Starts clients that write in the background until a later step stops them.
 pub(crate) async fn keep_writing(world: &mut World, data: run::Data) -> Step {
     let run = world.steady_run().await?;
     run.keep_writing(data).await?;
     world.data.writing_since = world.step;
-    record_writes(world, data);
-    // The run then connects to the pods, which applications do not.
+    record_writing_step(world, data);
+
+    // If clients fail by their usual route, the run connects straight to the pods. Applications do
+    // not, so that problem must still fail the step.
     let mut before = run.observation.borrow().before.clone();
     before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
     world.is_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
 }
 
-/// Judges a long bound by the settings, once the shortened run has kept the older writes or lost
-/// some.
-async fn judge_shortened(
+impl ShortenedRun {
+    /// Describes the save rules of the first master that takes no snapshot within the bound.
+    fn late_save_rules(&self) -> Option<String> {
+        let save = self.masters.iter().find_map(|master| match master {
+            Persistence::TooLate(save) => Some(save),
+            _ => None,
+        })?;
+        let seconds = self.bound.as_secs();
+        Some(format!("`save \"{save}\"` takes no snapshot of these writes within {seconds} s"))
+    }
+
+    /// Returns the most changes that a master needs for a snapshot within the bound, or `None` if
+    /// no master relies on such a snapshot.
+    fn changes_for_snapshot(&self) -> Option<u64> {
+        let changes = self.masters.iter().filter_map(|master| match master {
+            Persistence::Snapshot { changes } => Some(*changes),
+            _ => None,
+        });
+        changes.max()
+    }
+}
+
+/// Fails if a shortened run has lost writes that count as older than the bound. Otherwise it
+/// records which mechanism the pass relies on.
+async fn judge_shortened_run(
     world: &mut World,
     run: &Run,
     comparison: &Comparison,
-    shortened: Shortened,
+    shortened: &ShortenedRun,
 ) -> Step {
-    let Shortened { bound, old_until_ns, masters } = shortened;
-    let late = masters
-        .iter()
-        .find_map(|master| if let Persistence::TooLate(save) = master { Some(save) } else { None });
-    let late = late.map(|save| {
-        format!("`save \"{save}\"` takes no snapshot of these writes within {} s", bound.as_secs())
-    });
-    if comparison.missed_unix_ns.iter().any(|at| *at < old_until_ns) {
-        let Some(late) = late else {
-            return Err(diagnose::lost(
-                world,
-                run,
-                format!("writes are lost that Redis had saved before the fault: {comparison}"),
-            )
-            .await
-            .titled("writes are lost that Redis had saved before the fault"));
-        };
-        let failure =
-            Failure::violated(format!("{late}, and the append-only file is off: {comparison}"))
-                .titled(&format!(
-                    "writes older than {} s are lost, because snapshots are too rare",
-                    bound.as_secs()
-                ));
-        return Err(failure
-            .pointing_to(world.stage.place_of_setting(&["save"]))
-            .fixed_by(format!("Add `save {} 1`.", bound.as_secs())));
+    let has_lost_old_writes =
+        comparison.missed_unix_ns.iter().any(|written_at| *written_at < shortened.old_until_ns);
+    if !has_lost_old_writes {
+        record_shortened_pass(world, run, shortened);
+        return Ok(());
     }
-    let needed = masters.iter().filter_map(|master| {
-        if let Persistence::Snapshot { changes } = master { Some(*changes) } else { None }
-    });
-    let before = run.observation.borrow().before.view.clone();
-    let has_failed_over = run
-        .shard_masters()
-        .iter()
-        .any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod));
-    let by = match (late, needed.max()) {
-        _ if has_failed_over => "replication",
-        (Some(late), _) => {
-            world.not_asked(
-                "a crash".into(),
-                &format!("would lose more: this fault kept the data, but {late}"),
-            );
-            "the save rules"
-        }
-        (None, Some(changes)) => {
-            if changes > 1 {
-                let why = format!(
-                    "may lose more: no save rule takes a snapshot within {} s for fewer than \
-                     {changes} changes",
-                    bound.as_secs()
-                );
-                world.not_asked("a quiet application".into(), &why);
-            }
-            "the save rules"
-        }
-        (None, None) => "appendfsync",
+
+    let Some(late_rules) = shortened.late_save_rules() else {
+        let message =
+            format!("writes are lost that Redis had saved before the fault: {comparison}");
+        let failure = diagnose::lost(world, run, message).await;
+        return Err(failure.titled("writes are lost that Redis had saved before the fault"));
     };
-    let text = format!("a long bound on lost writes was judged by {by} and a shortened run");
-    world.stage.assumed.add(Assumption::new(assumption::Kind::Shortened, Effect::Helps, by, text));
-    Ok(())
+
+    let seconds = shortened.bound.as_secs();
+    Err(Failure::violated(format!("{late_rules}, and the append-only file is off: {comparison}"))
+        .titled(&format!("writes older than {seconds} s are lost, because snapshots are too rare"))
+        .pointing_to(world.stage.place_of_setting(&["save"]))
+        .fixed_by(format!("Add `save {seconds} 1`.")))
 }
 
-/// When the last fault or other `When` step began, by the clock of the clients. Fails unless it
-/// came after the first writes.
+/// Records the mechanism that kept the writes of a shortened run, and the cases that it does not
+/// cover.
+fn record_shortened_pass(world: &mut World, run: &Run, shortened: &ShortenedRun) {
+    let mechanism = if has_failed_over(run) {
+        "replication"
+    } else if let Some(late_rules) = shortened.late_save_rules() {
+        let reason = format!("would lose more: this fault kept the data, but {late_rules}");
+        world.not_asked("a crash".into(), &reason);
+        "the save rules"
+    } else if let Some(changes) = shortened.changes_for_snapshot() {
+        if changes > 1 {
+            let reason = format!(
+                "may lose more: no save rule takes a snapshot within {} s for fewer than \
+                 {changes} changes",
+                shortened.bound.as_secs()
+            );
+            world.not_asked("a quiet application".into(), &reason);
+        }
+        "the save rules"
+    } else {
+        "appendfsync"
+    };
+
+    let text = format!("a long bound on lost writes was judged by {mechanism} and a shortened run");
+    let assumption = Assumption::new(assumption::Kind::Shortened, Effect::Helps, mechanism, text);
+    world.stage.assumed.add(assumption);
+}
+
+/// Whether a pod that was a replica before the faults is now a master.
+fn has_failed_over(run: &Run) -> bool {
+    let before = run.observation.borrow().before.view.clone();
+    let masters = run.shard_masters();
+    masters.iter().any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod))
+}
+
+/// Returns when the last fault or other `When` step began, by the clock of the clients. Fails
+/// unless it came after the first writes.
 pub(super) fn last_change_unix_ns(world: &World) -> Step<u64> {
     if world.fault.has_failed_before(world.step) {
         return Err(Failure::broken(Premise::ActionSucceeded.reason()));
     }
-    let began =
-        world.data.written.first().and_then(|(step, _)| world.fault.last_change_since(step + 1));
-    let missing = || {
-        Failure::broken(
+
+    let first_writes = world.data.writing_steps.first();
+    match first_writes.and_then(|step| world.fault.last_change_since(step.index + 1)) {
+        Some(began) => Ok(unix_ns(began)),
+        None => Err(Failure::broken(
             "no fault follows the writes; add one or another `When` step, such as: When Redis is \
              killed",
-        )
-    };
-    began.map(unix_ns).ok_or_else(missing)
+        )),
+    }
 }
 
 fn nothing_written() -> Failure {
@@ -464,7 +516,11 @@ declare!(clients_have_written: RecordsWrites);
 /// entries.
 #[given(expr = "clients have written {data}")]
 async fn clients_have_written(world: &mut World, data: words::Data) -> Step {
-    if world.engine.impossible.is_some() { Ok(()) } else { write_data(world, data.0).await }
+    // No data is needed if the scenario's event cannot happen.
+    if world.engine.impossible.is_some() {
+        return Ok(());
+    }
+    write_data(world, data.0).await
 }
 
 declare!(clients_keep_writing: RecordsWrites);
@@ -479,52 +535,63 @@ declare!(writes_are_lost: ChecksWrites);
 /// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as
 /// lost. `all` documents a known loss.
 #[then(expr = "{amount} acknowledged writes are lost")]
-async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
+async fn writes_are_lost(world: &mut World, amount: words::Amount) -> Step {
+    let expects_all_lost = amount.0;
     let (ledger, comparison) = world.comparison().await?;
-    let fault = last_change_unix_ns(world)?;
-    if all.0 {
-        all_are_lost(world, &ledger, &comparison, fault)
+    let fault_unix_ns = last_change_unix_ns(world)?;
+
+    if expects_all_lost {
+        all_are_lost(world, &ledger, &comparison, fault_unix_ns)
     } else {
         none_is_lost(world, &comparison).await
     }
 }
 
+/// Fails with a diagnosis unless the comparison found the data intact.
 pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> Step {
-    if !comparison.is_whole() {
-        let run = world.run().await?;
-        let failure =
-            diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary());
-        let Some(procedure) = blame::last_procedure(world) else { return Err(failure) };
-        return Err(failure.titled(&format!("after {}, {}", procedure.name, comparison.summary())));
+    if comparison.is_whole() {
+        qualify_kept_writes(world).await?;
+        world.stage.note(comparison.to_string());
+        return Ok(());
     }
-    qualify_kept_writes(world).await?;
-    world.stage.note(comparison.to_string());
-    Ok(())
+
+    let run = world.run().await?;
+    let mut failure = diagnose::lost(world, &run, comparison.to_string()).await;
+    let summary = comparison.summary();
+    failure = failure.titled(&summary);
+    if let Some(procedure) = blame::last_procedure(world) {
+        failure = failure.titled(&format!("after {}, {summary}", procedure.name));
+    }
+    Err(failure)
 }
 
+/// Adds the caveats that apply to a check which found the writes intact.
 async fn qualify_kept_writes(world: &mut World) -> Step {
     if world.grounds.data_was_deleted || world.grounds.block_flushes {
         backup::qualify_restore(world);
     }
-    let first_write = world.data.written.first().map_or(0, |(step, _)| *step);
-    milder::qualify_unless_redis_was_hit(world, first_write);
+
+    let first_writing_step = world.data.writing_steps.first().map_or(0, |step| step.index);
+    milder::qualify_unless_redis_was_hit(world, first_writing_step);
     Box::pin(later_loss::qualify_kept_writes(world)).await
 }
 
-/// Only the writes from before `fault` count.
+/// Fails unless every write that was acknowledged before `fault_unix_ns` is lost.
 pub(super) fn all_are_lost(
     world: &mut World,
     ledger: &Ledger,
     comparison: &Comparison,
-    fault: u64,
+    fault_unix_ns: u64,
 ) -> Step {
     let written = ledger
         .writes
         .iter()
-        .filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault)
+        .filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault_unix_ns)
         .count();
-    let kept =
-        written.saturating_sub(comparison.missed_unix_ns.iter().filter(|at| **at < fault).count());
+    let lost =
+        comparison.missed_unix_ns.iter().filter(|written_at| **written_at < fault_unix_ns).count();
+    let kept = written.saturating_sub(lost);
+
     if kept > 0 {
         let mut failure =
             Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
@@ -534,6 +601,7 @@ pub(super) fn all_are_lost(
         }
         return Err(failure.pointing_to(world.stage.place_of_data()));
     }
+
     milder::qualify_total_loss(world);
     world.grounds.allows_loss = true;
     world.stage.note(comparison.to_string());
@@ -548,36 +616,43 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     if world.data.aged_for.is_some_and(|aged| aged < limit.0) {
         return Err(Failure::unforeseen("each When before it"));
     }
-    let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);
+
+    let (ledger, comparison) = world.comparison().await?;
+    let run = world.run().await?;
+    // Fail unless a fault followed the writes.
     last_change_unix_ns(world)?;
     if let Some(shortened) = world.data.shortened.clone() {
-        judge_shortened(world, &run, &comparison, shortened).await?;
+        judge_shortened_run(world, &run, &comparison, &shortened).await?;
     }
-    let (earlier, lost_ms) = run.observation.borrow().loss();
-    if earlier == 0 && comparison.phantom == 0 && Duration::from_millis(lost_ms) <= limit.0 {
-        let first = ledger.writes.iter().find(|write| write.is_acknowledged());
-        if first.is_some_and(|write| comparison.missed_unix_ns.contains(&write.answered_unix_ns)) {
-            let reason = "even the first write is lost, and it was not older than the bound; wait \
-                          before the `When` step";
-            return Err(Failure::skipped(format!("{reason}: {comparison}")));
-        }
-        let has_fault = world.fault.began().is_some();
-        world.premise(Premise::AtLeastOne("fault"), has_fault);
-        qualify_kept_writes(world).await?;
-        world.data.aged_for = None;
-        world.grounds.allows_loss = true;
-        world.stage.note(comparison.to_string());
-        return Ok(());
+
+    let (lost_before_faults, lost_ms) = run.observation.borrow().loss();
+    let exceeds_limit = Duration::from_millis(lost_ms) > limit.0;
+    if lost_before_faults > 0 || comparison.phantom > 0 || exceeds_limit {
+        let lost = if lost_before_faults > 0 {
+            "writes from before the fault".to_owned()
+        } else {
+            format!("{lost_ms} ms of writes")
+        };
+        let failure = diagnose::lost(world, &run, format!("{lost} are lost: {comparison}")).await;
+        return Err(failure.titled(&comparison.summary()).titled(&format!("{lost} are lost")));
     }
-    let what = if earlier > 0 {
-        "writes from before the fault".to_owned()
-    } else {
-        format!("{lost_ms} ms of writes")
-    };
-    Err(diagnose::lost(world, &run, format!("{what} are lost: {comparison}"))
-        .await
-        .titled(&comparison.summary())
-        .titled(&format!("{what} are lost")))
+
+    let first_write = ledger.writes.iter().find(|write| write.is_acknowledged());
+    let has_lost_first_write = first_write
+        .is_some_and(|write| comparison.missed_unix_ns.contains(&write.answered_unix_ns));
+    if has_lost_first_write {
+        let reason = "even the first write is lost, and it was not older than the bound; wait \
+                      before the `When` step";
+        return Err(Failure::skipped(format!("{reason}: {comparison}")));
+    }
+
+    let has_fault = world.fault.began().is_some();
+    world.premise(Premise::AtLeastOne("fault"), has_fault);
+    qualify_kept_writes(world).await?;
+    world.data.aged_for = None;
+    world.grounds.allows_loss = true;
+    world.stage.note(comparison.to_string());
+    Ok(())
 }
 
 declare!(the_outage_lasts: IgnoresData);
@@ -620,48 +695,53 @@ declare!(one_single_redis_answered: IgnoresData);
 /// update: Set `strategy.type` to `Recreate`.
 #[then("only one Redis answered at any time")]
 async fn one_single_redis_answered(world: &mut World) -> Step {
-    let (ledger, view) = (world.ledger().await?, world.run().await?.poll().await?);
+    let ledger = world.ledger().await?;
+    let view = world.run().await?.poll().await?;
     if ledger.servers() == 0 {
         return Err(Failure::broken(
             "no Redis reports its run id, so a restart cannot be detected",
         ));
     }
-    match ledger.servers_at_once().len().max(
-        view.members.iter().filter(|member| !member.is_sentinel && !member.terminating).count(),
-    ) {
-        0 | 1 => Ok(()),
-        _ => Err(Failure::violated_at(
-            world.stage.redis_object()?.place_of("/spec/replicas"),
-            format!("several Redis answered at the same time: {view}"),
-        )
-        .titled("several Redis answered at the same time, expected one")),
+
+    let answered_at_once = ledger.servers_at_once().len();
+    let running_now =
+        view.members.iter().filter(|member| !member.is_sentinel && !member.terminating).count();
+    if answered_at_once <= 1 && running_now <= 1 {
+        return Ok(());
     }
+
+    let place = world.stage.redis_object()?.place_of("/spec/replicas");
+    Err(Failure::violated_at(place, format!("several Redis answered at the same time: {view}"))
+        .titled("several Redis answered at the same time, expected one"))
 }
 
 /// Writes this many small keys to database 0, for example enough to trigger a save rule. They count
 /// as acknowledged writes.
 #[when(expr = "{int} keys are written")]
 async fn keys_are_written(world: &mut World, count: u64) -> Step {
+    if may_be_read_back(world) {
+        if count > MAX_RECORDED_WRITES {
+            world.not_asked(
+                format!("{count} keys"),
+                &format!("were not read back; write at most {MAX_RECORDED_WRITES} in one step"),
+            );
+        } else if count > 0 {
+            let data = run::Data { keys: &[(0, "bulk:")], ..run::Data::KEYS };
+            return write_and_record(world, data, count).await;
+        }
+    }
+
+    load(world, 0, Load::set("bulk:{}", 0..count, BULK_VALUE_BYTES), count).await
+}
+
+/// Whether a step may check the writes of the current step, so that they must be recorded.
+fn may_be_read_back(world: &World) -> bool {
     use Property::{ChecksBackup, ChecksRestore, ChecksWrites, LimitsLoss};
+
     let steps = &world.stage.case.scenario.steps;
     let has_check = [ChecksWrites, LimitsLoss, ChecksBackup, ChecksRestore]
         .into_iter()
         .any(|check| steps.have(check));
-    let may_be_read_back =
-        (has_check || !world.data.written.is_empty()) && !backup::is_past_the_backup(world);
-    if may_be_read_back && count > MOST_RECORDED {
-        world.not_asked(
-            format!("{count} keys"),
-            &format!("were not read back; write at most {MOST_RECORDED} in one step"),
-        );
-    } else if may_be_read_back && count > 0 {
-        return write_and_record(
-            world,
-            run::Data { keys: &[(0, "bulk:")], ..run::Data::KEYS },
-            count,
-        )
-        .await;
-    }
-
-    load(world, 0, Load::set("bulk:{}", 0..count, 64), count).await
+    let has_recorded_writes = !world.data.writing_steps.is_empty();
+    (has_check || has_recorded_writes) && !backup::is_past_the_backup(world)
 }

@@ -1,5 +1,7 @@
-//! Follows the logs of containers, because a deleted pod takes its log with it, and a denial is
-//! about that log too.
+//! Follows the logs of containers while a scenario runs.
+//!
+//! A deleted pod takes its log with it. A negative check, such as that a log does not contain some
+//! text, must cover that log too, so it is copied while the pod still exists.
 
 use crate::{
     manifest::{ObjectKey, json::text},
@@ -24,134 +26,160 @@ use tokio::{
 };
 
 /// The most bytes that are kept of one log.
-const LONGEST: usize = 16 << 20;
+const MAX_LOG_BYTES: usize = 16 << 20;
+const READ_BUFFER_BYTES: usize = 8192;
 
+/// The part of a container's log that has been read so far.
 #[derive(Clone, Default)]
 pub(super) struct Log {
     pub(super) bytes: Vec<u8>,
-    /// Why its end is missing.
+    /// Why the end of the log is missing. `None` if nothing is missing.
     pub(super) cut: Option<String>,
 }
 
-/// One run of a container.
-struct Followed {
-    pod: Value,
-    container: ContainerRef,
-    /// The pod's UID, the container's name and its restarts.
+/// One run of a container. Each restart begins a new run with a new log.
+struct ContainerRun {
+    /// The pod's UID, the container's name and its restart count.
     id: String,
+    container: ContainerRef,
+}
+
+/// A run of a container whose log is followed.
+struct FollowedRun {
+    pod: Value,
+    run: ContainerRun,
     log: watch::Receiver<Log>,
 }
 
 #[derive(Default)]
-struct Runs {
-    followed: Vec<Followed>,
-    /// Dropping it ends the readers.
+struct FollowedRuns {
+    followed: Vec<FollowedRun>,
+    /// The tasks that read the logs. Dropping the set ends them.
     readers: JoinSet<()>,
 }
 
+/// The state that this module keeps for a scenario.
 #[derive(Default)]
 struct EarlierLogs {
-    runs: Arc<Mutex<Runs>>,
-    /// Finds the containers that start during a step.
+    runs: Arc<Mutex<FollowedRuns>>,
+    /// Holds the one task that finds the containers that start during a step.
     watcher: JoinSet<()>,
 }
 
-fn lock(runs: &Mutex<Runs>) -> MutexGuard<'_, Runs> {
+fn lock(runs: &Mutex<FollowedRuns>) -> MutexGuard<'_, FollowedRuns> {
     runs.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Follows each container that runs or will run, if a step may need its log.
+/// Follows the log of each container that runs now or starts later, if a step may need it.
 pub(super) async fn follow(world: &mut World) -> Step {
-    let Some(target) = world.stage.standing().filter(|_| may_be_needed(world)).cloned() else {
+    let Some(target) = world.stage.standing().cloned() else { return Ok(()) };
+    if !may_need_logs(world) {
         return Ok(());
-    };
+    }
+
     let logs = world.state.get_mut::<EarlierLogs>();
-    follow_new(target.as_ref(), &logs.runs).await?;
+    follow_new_runs(target.as_ref(), &logs.runs).await?;
     if logs.watcher.is_empty() {
-        logs.watcher.spawn(follow_changes(target, Arc::clone(&logs.runs)));
+        logs.watcher.spawn(watch_for_new_runs(target, Arc::clone(&logs.runs)));
     }
     Ok(())
 }
 
-async fn follow_changes(target: Arc<dyn Target>, runs: Arc<Mutex<Runs>>) {
+async fn watch_for_new_runs(target: Arc<dyn Target>, runs: Arc<Mutex<FollowedRuns>>) {
     let mut changes = target.changes();
     while changes.changed().await.is_ok() {
-        if let Err(error) = follow_new(target.as_ref(), &runs).await {
+        if let Err(error) = follow_new_runs(target.as_ref(), &runs).await {
             tracing::debug!(%error, "the next change or step lists the pods again");
         }
     }
 }
 
-async fn follow_new(target: &dyn Target, runs: &Mutex<Runs>) -> Result<(), TargetError> {
+/// Starts a reader for each run of a container that is not followed yet.
+async fn follow_new_runs(
+    target: &dyn Target,
+    runs: &Mutex<FollowedRuns>,
+) -> Result<(), TargetError> {
     for pod in target.list("Pod", None).await? {
-        for (id, container) in containers_of(&pod) {
-            if lock(runs).followed.iter().any(|known| known.id == id) {
+        for run in current_runs(&pod) {
+            let is_followed = lock(runs).followed.iter().any(|followed| followed.run.id == run.id);
+            if is_followed {
                 continue;
             }
+
             let (sender, log) = watch::channel(Log::default());
-            match target.follow_logs(&container).await {
-                Ok(stream) => drop(lock(runs).readers.spawn(read(stream, sender))),
+            match target.follow_logs(&run.container).await {
+                Ok(stream) => {
+                    lock(runs).readers.spawn(read_log(stream, sender));
+                }
                 Err(TargetError::Missing(_)) => continue,
                 Err(error) => sender.send_modify(|log| log.cut = Some(error.to_string())),
             }
-            lock(runs).followed.push(Followed { pod: pod.clone(), container, id, log });
+            lock(runs).followed.push(FollowedRun { pod: pod.clone(), run, log });
         }
     }
     Ok(())
 }
 
-/// Those that have started, each with the id of its present run.
-fn containers_of(pod: &Value) -> Vec<(String, ContainerRef)> {
+/// Returns the current run of each long-running container of the pod that has started.
+fn current_runs(pod: &Value) -> Vec<ContainerRun> {
     let uid = text(pod, "/metadata/uid");
-    let started = ContainerStatus::lasting(pod)
-        .filter(|status| status.is_running() || status.exit().or(status.last_exit).is_some());
-    started
-        .map(|status| {
-            (format!("{uid} {} {}", status.name, status.restarts), container_in(pod, status.name))
-        })
-        .collect()
+
+    let mut runs = Vec::new();
+    for status in ContainerStatus::lasting(pod) {
+        let has_exited = status.exit().is_some() || status.last_exit.is_some();
+        if status.is_running() || has_exited {
+            runs.push(ContainerRun {
+                id: format!("{uid} {} {}", status.name, status.restarts),
+                container: container_in(pod, status.name),
+            });
+        }
+    }
+    runs
 }
 
-fn may_be_needed(world: &World) -> bool {
+/// Whether the current step or a later one may check that something is absent from a log.
+fn may_need_logs(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
-    // The team's own code does not show its later steps.
-    let is_own_fault = world.inserted > 0
+
+    // Steps that the user's code adds are not known in advance, so any may follow its fault.
+    let is_fault_from_user_code = world.inserted > 0
         && steps.get(world.step).is_some_and(|step| Property::InjectsFault.is_of(step));
-    is_own_fault || steps.iter().skip(world.step).any(is_denial_about_log)
+    is_fault_from_user_code || steps.iter().skip(world.step).any(is_negative_log_check)
 }
 
-fn is_denial_about_log(step: &gherkin::Step) -> bool {
-    Check::of_step(&step.value).is_some_and(|check| {
-        matches!(check.subject, Subject::Reading(Reading::Log(_)))
-            && check.comparison.denied().is_some()
-    })
+fn is_negative_log_check(step: &gherkin::Step) -> bool {
+    let Some(check) = Check::of_step(&step.value) else { return false };
+    let reads_log = matches!(check.subject, Subject::Reading(Reading::Log(_)));
+    reads_log && check.comparison.denied().is_some()
 }
 
-async fn read(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sender<Log>) {
-    let mut piece = vec![0; 8192];
-    let cut = loop {
-        match stream.read(&mut piece).await {
+/// Appends the stream to the log until the stream ends or fails, or the log is too long.
+async fn read_log(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sender<Log>) {
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
+    let reason_to_stop = loop {
+        match stream.read(&mut buffer).await {
             Ok(0) => return,
-            Ok(_) if sender.borrow().bytes.len() >= LONGEST => {
+            Ok(_) if sender.borrow().bytes.len() >= MAX_LOG_BYTES => {
                 break "it has more than 16 MiB".to_owned();
             }
-            Ok(length) => sender.send_modify(|log| log.bytes.extend_from_slice(&piece[..length])),
+            Ok(length) => sender.send_modify(|log| log.bytes.extend_from_slice(&buffer[..length])),
             Err(error) => break error.to_string(),
         }
     };
-    sender.send_modify(|log| log.cut = Some(cut));
+    sender.send_modify(|log| log.cut = Some(reason_to_stop));
 }
 
-/// The log of each followed run of these containers of the workload, the present ones included.
+/// Returns the log of each followed run, past or current, of the workload's containers that
+/// `is_wanted` accepts.
 pub(super) fn of(
     world: &World,
     workload: &ObjectKey,
-    is_meant: impl Fn(&ContainerRef) -> bool,
+    is_wanted: impl Fn(&ContainerRef) -> bool,
 ) -> Vec<Log> {
     let runs = lock(&world.state.get::<EarlierLogs>().runs);
     runs.followed
         .iter()
-        .filter(|run| is_of(&run.pod, workload) && is_meant(&run.container))
-        .map(|run| run.log.borrow().clone())
+        .filter(|followed| is_of(&followed.pod, workload) && is_wanted(&followed.run.container))
+        .map(|followed| followed.log.borrow().clone())
         .collect()
 }

@@ -1,8 +1,12 @@
-//! Why a step did not pass: violated, unsupported, skipped or inconclusive.
+//! The error of a step that did not pass: violated, unsupported, skipped or inconclusive.
+//!
+//! Only a violation is a verdict on the manifests. A step creates a [`Failure`] with a message, and
+//! then adds what the report needs: a title, locations in the manifests and a fix.
 
 use crate::{
     base::{assumption::Assumption, wait::TimedOut},
     manifest::{ManifestError, Place},
+    survival::traffic::TrafficError,
     targets::{Capability, TargetError, Unsupported},
     verdicts::{
         Cause, Outcome,
@@ -12,28 +16,30 @@ use crate::{
 };
 use std::fmt;
 
-/// What every step returns.
+/// The result of a step, and of the helpers that steps call.
 pub type Step<T = ()> = Result<T, Failure>;
 
-/// Why a step did not hold, and where in the manifests the reason stands, as far as that is known.
+/// The reason that a step did not pass, with its locations in the manifests if they are known.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    why: Why,
+    why: FailureReason,
+    /// A short summary for reports, without paths or logs.
     title: Option<Box<str>>,
     places: Vec<Place>,
     cause: Option<Box<Cause>>,
+    /// The causes that the rules found.
     findings: Box<[Finding]>,
     fix: Option<Box<Fix>>,
-    /// The fault is not one that the guarantee is about.
+    /// The scenario failed before it could check its guarantee.
     is_blocked: bool,
-    /// Acknowledged writes are missing, which no repetition excuses.
+    /// Acknowledged writes are missing. A retry that passes does not excuse that.
     has_loss: bool,
     circumstance: Option<Circumstance>,
-    /// The difference from production that explains it.
+    /// The difference between the run and production that explains the failure.
     record: Option<Box<Assumption>>,
 }
 
-/// Why a failure says nothing about the deployment under test.
+/// A reason why a failure may say nothing about the deployment under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Circumstance {
     /// The machine stalled, so the scenario runs once more.
@@ -41,163 +47,32 @@ pub(crate) enum Circumstance {
     /// A time limit was exceeded, perhaps by the load of other scenarios. It counts only if the
     /// scenario ran alone.
     Late,
-    /// A wait ended without the expected thing. If the run overloaded the machine, the scenario
-    /// runs once more.
+    /// A wait timed out. If the run overloaded the machine, the scenario runs once more.
     Timeout,
-    /// An upgrade has no data to keep.
+    /// The manifests from before an upgrade do not run, so the upgrade has no data to keep.
     OldManifestsDoNotRun,
     /// The manifests cannot be built, so nothing was deployed.
     BuildError,
-    /// A difference between the run and production can have decided the verdict.
+    /// A difference between the run and production may have decided the verdict.
     Assumption,
 }
 
+/// The kind of a failure, with its message.
 #[derive(Clone, Debug)]
-enum Why {
+enum FailureReason {
+    /// The manifests violate the guarantee.
     Violated(String),
+    /// The target lacks a capability that the step needs.
     Unsupported(Box<Unsupported>),
+    /// The check was left out on purpose.
     Skipped(String),
+    /// The step is inconclusive.
     Broken(String),
 }
 
+// Constructors.
 impl Failure {
-    /// The manifests violate the guarantee. The text says what was seen.
-    pub fn violated(seen: impl Into<String>) -> Self {
-        let seen = seen.into();
-        Self::of(Why::Violated(seen.clone())).titled(seen.lines().next().unwrap_or_default())
-    }
-
-    /// Names the thing and what is wrong with it, for a message that is too long for that or holds
-    /// a path or a log.
-    ///
-    /// A text that cannot stand as a title changes nothing. So a title with values may follow one
-    /// without.
-    #[must_use]
-    pub(crate) fn titled(self, title: &str) -> Self {
-        if is_title(title) { Self { title: Some(title.into()), ..self } } else { self }
-    }
-
-    /// For a failure that may be inconclusive, which then keeps its title.
-    #[must_use]
-    pub(crate) fn titled_if_violated(self, title: &str) -> Self {
-        if self.is_violation() { self.titled(title) } else { self }
-    }
-
-    pub(crate) fn title(&self) -> Option<&str> {
-        self.title.as_deref()
-    }
-
-    /// The same failure of a start, whose title names the variant.
-    pub(super) fn in_variant(self, variant: &str) -> Self {
-        let Some(title) = self.title().map(|title| format!("the variant {variant} fails: {title}"))
-        else {
-            return self;
-        };
-        self.titled(&title)
-    }
-
-    /// The same, where the manifests' field is known that makes it so; the text ends with the
-    /// place.
-    pub fn violated_at(place: Place, seen: impl fmt::Display) -> Self {
-        Self::violated(seen.to_string()).with_location(&place).standing_at([place])
-    }
-
-    fn with_location(mut self, place: &Place) -> Self {
-        if let Why::Violated(text) = &mut self.why {
-            text.push_str(&format!(", at {place}"));
-        }
-        self
-    }
-
-    /// One failure for all offenders of a step, each on a line of its own. A violation counts more
-    /// than any other failure.
-    pub(crate) fn all(failures: impl IntoIterator<Item = Self>) -> Step {
-        let (violations, others): (Vec<Self>, Vec<Self>) =
-            failures.into_iter().partition(Self::is_violation);
-        let Some(first) = violations.first() else {
-            return others.into_iter().next().map_or(Ok(()), Err);
-        };
-        let all = first
-            .clone()
-            .standing_at(violations.iter().flat_map(|violation| violation.places.clone()));
-        // A location that all share is named once, at the end.
-        let shared =
-            if let [place] = &all.places[..] { format!(", at {place}") } else { String::new() };
-        let (mut lines, mut end) = (Vec::new(), "");
-        for violation in &violations {
-            let Why::Violated(text) = &violation.why else { continue };
-            let bare = text.strip_suffix(&shared);
-            if bare.is_some() {
-                end = &shared;
-            }
-            let line = bare.unwrap_or(text);
-            if !lines.contains(&line) {
-                lines.push(line);
-            }
-        }
-        let fix = Fix::joined(violations.iter().filter_map(Self::fix)).map(Box::new);
-        let title = violations.iter().find_map(|violation| violation.title.clone());
-        Err(Self { why: Why::Violated(format!("{}{end}", lines.join("\n"))), fix, title, ..all })
-    }
-
-    /// The same failure, which speaks of fields at these places; a place without a file is none.
-    #[must_use]
-    pub fn standing_at(mut self, places: impl IntoIterator<Item = Place>) -> Self {
-        for place in places {
-            if !place.file.as_os_str().is_empty() && !self.places.contains(&place) {
-                self.places.push(place);
-            }
-        }
-        self
-    }
-
-    /// The same failure with the place of the field that makes it so, in its text as well; as it
-    /// was where none is known, or where its cause is known and has a place of its own.
-    #[must_use]
-    pub fn pointing_to(self, place: Option<Place>) -> Self {
-        if self.cause.is_some() || !self.findings.is_empty() {
-            return self;
-        }
-        let Some(place) = place.filter(|place| !place.file.as_os_str().is_empty()) else {
-            return self;
-        };
-        self.with_location(&place).standing_at([place])
-    }
-
-    /// The same violation, which was still seen after this time.
-    pub(super) fn after(mut self, time: std::time::Duration) -> Self {
-        if let Why::Violated(text) = &mut self.why {
-            text.insert_str(0, &format!("after {:.1} s: ", time.as_secs_f64()));
-        }
-        self
-    }
-
-    /// The same failure, whose text begins with the step or the line in which it happened.
-    pub(super) fn within(mut self, step: &str) -> Self {
-        self.text_mut().insert_str(0, &format!("{step}: "));
-        self
-    }
-
-    /// The same failure, whose text ends with another one that may follow from it.
-    pub(super) fn followed_by(mut self, consequence: &Self) -> Self {
-        self.text_mut().push_str(&format!("\nafter that: {consequence}"));
-        self
-    }
-
-    fn text_mut(&mut self) -> &mut String {
-        match &mut self.why {
-            Why::Violated(text) | Why::Skipped(text) | Why::Broken(text) => text,
-            Why::Unsupported(unsupported) => &mut unsupported.reason,
-        }
-    }
-
-    /// Where in the manifests the fields stand that it speaks of.
-    #[must_use]
-    pub fn places(&self) -> &[Place] {
-        &self.places
-    }
-
-    fn of(why: Why) -> Self {
+    fn new(why: FailureReason) -> Self {
         Self {
             why,
             title: None,
@@ -212,62 +87,289 @@ impl Failure {
         }
     }
 
-    /// The same violation with the causes that the rules found. Their lines replace any other.
+    /// The manifests violate the guarantee. `seen` says what the step observed.
+    pub fn violated(seen: impl Into<String>) -> Self {
+        let message = seen.into();
+        let first_line = message.lines().next().unwrap_or_default();
+        Self::new(FailureReason::Violated(message.clone())).titled(first_line)
+    }
+
+    /// A violation that the field at `place` causes. The message ends with that location.
+    pub fn violated_at(place: Place, seen: impl fmt::Display) -> Self {
+        Self::violated(seen.to_string()).with_location_in_message(&place).standing_at([place])
+    }
+
+    /// A violation in which the expected thing happened, but too late.
+    pub(crate) fn late(message: String) -> Self {
+        Self::violated(message).due_to(Some(Circumstance::Late))
+    }
+
+    /// The check was left out on purpose.
+    pub fn skipped(reason: impl Into<String>) -> Self {
+        Self::new(FailureReason::Skipped(reason.into()))
+    }
+
+    /// Skips the check because the manifests lack the whole workload that the guarantee is about:
+    /// `no container runs Sentinel`. A missing field is a violation instead.
+    pub fn absent(what: impl Into<String>) -> Self {
+        let cause = Cause { text: what.into(), absent: true, ..Cause::default() };
+        Self::skipped(cause.text.clone()).caused_by(cause)
+    }
+
+    /// The target lacks a capability that the step needs.
+    pub fn unsupported(capability: Capability, reason: impl Into<String>) -> Self {
+        Unsupported { capability, reason: reason.into() }.into()
+    }
+
+    /// The step is inconclusive: it could not decide whether the guarantee holds.
+    pub fn broken(why: impl Into<String>) -> Self {
+        Self::new(FailureReason::Broken(why.into()))
+    }
+
+    /// An earlier step had to prepare for this one, but the user's code added this one only after
+    /// that step had run. `earlier` names that step, such as `the When`.
+    pub(super) fn unforeseen(earlier: &str) -> Self {
+        Self::broken(format!(
+            "{earlier} must prepare for this step, but had already run; put both in one call of \
+             `step`"
+        ))
+    }
+
+    /// Combines the failures of one step, and returns `Ok` if there are none.
+    ///
+    /// The violations become one failure, with a line for each. Other failures count only if there
+    /// is no violation, and then the first one is returned.
+    pub(crate) fn all(failures: impl IntoIterator<Item = Self>) -> Step {
+        let (violations, others): (Vec<Self>, Vec<Self>) =
+            failures.into_iter().partition(Self::is_violation);
+        let Some(first) = violations.first() else {
+            return others.into_iter().next().map_or(Ok(()), Err);
+        };
+
+        let places = violations.iter().flat_map(|violation| violation.places.clone());
+        let mut combined = first.clone().standing_at(places);
+        combined.why = FailureReason::Violated(join_messages(&violations, &combined.places));
+        combined.fix = Fix::joined(violations.iter().filter_map(Self::fix)).map(Box::new);
+        combined.title = violations.iter().find_map(|violation| violation.title.clone());
+        Err(combined)
+    }
+}
+
+/// Puts each distinct message of the violations on a line of its own. If `places` has only one
+/// location, that is named once, at the end.
+fn join_messages(violations: &[Failure], places: &[Place]) -> String {
+    let shared_suffix = match places {
+        [place] => format!(", at {place}"),
+        _ => String::new(),
+    };
+
+    let mut lines = Vec::new();
+    let mut ending = "";
+    for violation in violations {
+        let FailureReason::Violated(message) = &violation.why else { continue };
+        let mut line = message.as_str();
+        if let Some(without_location) = line.strip_suffix(&shared_suffix) {
+            line = without_location;
+            ending = &shared_suffix;
+        }
+        if !lines.contains(&line) {
+            lines.push(line);
+        }
+    }
+    format!("{}{ending}", lines.join("\n"))
+}
+
+// The title and the message.
+impl Failure {
+    /// Sets the title, which names the object and its problem. Use it if the message is too long
+    /// for a title, or contains a path or a log.
+    ///
+    /// A text that is not valid as a title is ignored. So a caller can set a general title first,
+    /// and then one with values that may turn out too long.
+    #[must_use]
+    pub(crate) fn titled(self, title: &str) -> Self {
+        if is_title(title) { Self { title: Some(title.into()), ..self } } else { self }
+    }
+
+    /// Sets the title of a violation. Any other failure keeps its title.
+    #[must_use]
+    pub(crate) fn titled_if_violated(self, title: &str) -> Self {
+        if self.is_violation() { self.titled(title) } else { self }
+    }
+
+    pub(crate) fn title(&self) -> Option<&str> {
+        self.title.as_deref()
+    }
+
+    /// Adds to the title which variant failed to start.
+    pub(super) fn in_variant(self, variant: &str) -> Self {
+        let Some(title) = self.title() else { return self };
+        let title = format!("the variant {variant} fails: {title}");
+        self.titled(&title)
+    }
+
+    /// Begins the message of a violation with the time after which it was still observed.
+    pub(super) fn after(mut self, time: std::time::Duration) -> Self {
+        if let FailureReason::Violated(message) = &mut self.why {
+            message.insert_str(0, &format!("after {:.1} s: ", time.as_secs_f64()));
+        }
+        self
+    }
+
+    /// Begins the message with the step or the line in which the failure happened.
+    pub(super) fn within(mut self, step: &str) -> Self {
+        self.message_mut().insert_str(0, &format!("{step}: "));
+        self
+    }
+
+    /// Ends the message with another failure that may be a consequence of this one.
+    pub(super) fn followed_by(mut self, consequence: &Self) -> Self {
+        self.message_mut().push_str(&format!("\nafter that: {consequence}"));
+        self
+    }
+
+    fn message_mut(&mut self) -> &mut String {
+        match &mut self.why {
+            FailureReason::Violated(message)
+            | FailureReason::Skipped(message)
+            | FailureReason::Broken(message) => message,
+            FailureReason::Unsupported(unsupported) => &mut unsupported.reason,
+        }
+    }
+}
+
+// Locations and causes.
+impl Failure {
+    /// Adds the locations of fields that the failure is about, and leaves the message as it is. A
+    /// location without a file is ignored.
+    #[must_use]
+    pub fn standing_at(mut self, places: impl IntoIterator<Item = Place>) -> Self {
+        for place in places {
+            if has_file(&place) && !self.places.contains(&place) {
+                self.places.push(place);
+            }
+        }
+        self
+    }
+
+    /// Adds the location of the field that causes the failure, and ends the message of a violation
+    /// with it.
+    ///
+    /// Does nothing if the location is unknown, or if the failure has a known cause, which brings
+    /// its own location.
+    #[must_use]
+    pub fn pointing_to(self, place: Option<Place>) -> Self {
+        if self.cause.is_some() || !self.findings.is_empty() {
+            return self;
+        }
+        let Some(place) = place.filter(has_file) else { return self };
+        self.with_location_in_message(&place).standing_at([place])
+    }
+
+    fn with_location_in_message(mut self, place: &Place) -> Self {
+        if let FailureReason::Violated(message) = &mut self.why {
+            message.push_str(&format!(", at {place}"));
+        }
+        self
+    }
+
+    /// Returns the locations of the manifest fields that the failure is about.
+    #[must_use]
+    pub fn places(&self) -> &[Place] {
+        &self.places
+    }
+
+    /// Attaches the causes that the rules found to a violation. If they have locations, these
+    /// replace the earlier ones.
     pub(super) fn with_findings(mut self, findings: Vec<Finding>) -> Self {
         if !self.is_violation() {
             return self;
         }
+
         let places: Vec<Place> =
             findings.iter().filter_map(|finding| finding.place.clone()).collect();
         if !places.is_empty() {
             self.places.clear();
         }
-        Self { findings: findings.into(), ..self }.standing_at(places)
+        self.findings = findings.into();
+        self.standing_at(places)
     }
 
-    /// Names a more exact change than the doc comment of the step does.
+    pub(crate) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// Attaches the cause as data, by which a report groups the scenarios that fail for the same
+    /// reason.
+    #[must_use]
+    pub fn caused_by(self, cause: Cause) -> Self {
+        let titled = self.titled(&cause.text);
+        Self { cause: Some(Box::new(cause)), ..titled }
+    }
+
+    /// Returns the cause that [`Self::caused_by`] attached.
+    #[must_use]
+    pub fn cause(&self) -> Option<&Cause> {
+        self.cause.as_deref()
+    }
+}
+
+fn has_file(place: &Place) -> bool {
+    !place.file.as_os_str().is_empty()
+}
+
+// The fix.
+impl Failure {
+    /// Attaches a fix, which takes precedence over the one in the step's doc comment.
     pub(crate) fn fixed_by(self, change: impl Into<String>) -> Self {
         self.or_fixed_by(Some(Fix::advice(change.into(), true)))
     }
 
-    /// The same for a change whose rollout can lose data.
+    /// Like [`Self::fixed_by`], for a change whose rollout can lose data.
     pub(crate) fn unsafely_fixed_by(self, change: impl Into<String>) -> Self {
         self.or_fixed_by(Some(Fix::advice(change.into(), false)))
     }
 
-    /// Asks for an edit. It becomes advice only if it passes the guard.
+    /// Requests an edit of the manifests. It becomes advice only if it passes the guard that also
+    /// checks the repairs of rules.
     pub(super) fn corrected_by(self, correction: Option<Correction>) -> Self {
-        self.or_fixed_by(correction.map(|correction| Fix {
-            corrections: vec![correction],
-            ..Fix::advice(String::new(), true)
-        }))
+        let Some(correction) = correction else { return self };
+        let fix = Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) };
+        self.or_fixed_by(Some(fix))
     }
 
-    /// The same for a setting of the server that the failure points to.
+    /// Like [`Self::corrected_by`], for a setting of the server that the failure points to.
     pub(crate) fn needing_setting(self, name: &str, value: &str) -> Self {
         self.corrected_by(Some(Correction::Setting { name: name.into(), value: value.into() }))
     }
 
-    /// Replaces its corrections by their advice, and its first line by the one to edit.
+    /// Replaces the requested corrections by the fix that was worked out from them. The line to
+    /// edit, `place`, replaces the first location of a violation, also in its message.
     pub(super) fn with_advice(mut self, fix: Option<Fix>, place: Option<Place>) -> Self {
-        if let (Why::Violated(text), Some(old), Some(new)) =
-            (&mut self.why, self.places.first_mut(), place)
+        if let FailureReason::Violated(message) = &mut self.why
+            && let Some(old_place) = self.places.first_mut()
+            && let Some(new_place) = place
         {
-            if let Some(seen) = text.strip_suffix(&format!(", at {old}")) {
-                *text = format!("{seen}, at {new}");
+            if let Some(without_location) = message.strip_suffix(&format!(", at {old_place}")) {
+                *message = format!("{without_location}, at {new_place}");
             }
-            *old = new;
+            *old_place = new_place;
         }
         Self { fix: fix.map(Box::new), ..self }
     }
 
-    /// An earlier change stays. A container that does not start gets none: the step never came to
-    /// its own check.
-    pub(crate) fn or_fixed_by(self, fix: Option<Fix>) -> Self {
-        Self { fix: self.fix.or(fix.filter(|_| self.cause.is_none()).map(Box::new)), ..self }
+    /// Attaches a fix unless the failure has one already.
+    ///
+    /// A failure with a cause, such as a container that does not start, gets none: the step never
+    /// reached its own check.
+    pub(crate) fn or_fixed_by(mut self, fix: Option<Fix>) -> Self {
+        if self.fix.is_none() && self.cause.is_none() {
+            self.fix = fix.map(Box::new);
+        }
+        self
     }
 
-    /// Replaces the change of a violated check.
+    /// Replaces the fix of a violation that has no cause. `None` keeps the earlier fix.
     pub(super) fn rather_fixed_by(mut self, fix: Option<Fix>) -> Self {
         if fix.is_some() && self.is_violation() && self.cause.is_none() {
             self.fix = fix.map(Box::new);
@@ -278,12 +380,23 @@ impl Failure {
     pub(super) fn fix(&self) -> Option<&Fix> {
         self.fix.as_deref()
     }
+}
 
-    pub(crate) fn findings(&self) -> &[Finding] {
-        &self.findings
+// How the failure counts in the result of its scenario.
+impl Failure {
+    /// Whether the manifests violate the guarantee.
+    #[must_use]
+    pub fn is_violation(&self) -> bool {
+        matches!(self.why, FailureReason::Violated(_))
     }
 
-    /// The same failure of a scenario that never got to its guarantee.
+    /// Whether the step needed a container of this image that was not started.
+    pub(super) fn lacks_program(&self, image: &str) -> bool {
+        let FailureReason::Unsupported(unsupported) = &self.why else { return false };
+        unsupported.capability == Capability::Program(image.into())
+    }
+
+    /// Marks that the scenario failed before it could check its guarantee.
     pub(super) fn blocked(self) -> Self {
         Self { is_blocked: true, ..self }
     }
@@ -292,27 +405,7 @@ impl Failure {
         self.is_blocked
     }
 
-    #[must_use]
-    pub(crate) fn due_to(self, circumstance: Option<Circumstance>) -> Self {
-        Self { circumstance: circumstance.or(self.circumstance), ..self }
-    }
-
-    pub(crate) fn is_due_to(&self, circumstance: Circumstance) -> bool {
-        self.circumstance == Some(circumstance)
-    }
-
-    /// A violation in which the expected thing happened, but too late.
-    pub(crate) fn late(message: String) -> Self {
-        Self::violated(message).due_to(Some(Circumstance::Late))
-    }
-
-    /// For a violation that depends on time. It is no verdict if the machine stalled.
-    #[must_use]
-    pub(crate) fn stalled_if(self, stall: Option<String>) -> Self {
-        let circumstance = (self.is_violation() && stall.is_some()).then_some(Circumstance::Stall);
-        self.undecided_if(stall).due_to(circumstance)
-    }
-
+    /// Marks that acknowledged writes are missing.
     #[must_use]
     pub(crate) fn with_loss(self) -> Self {
         Self { has_loss: true, ..self }
@@ -322,113 +415,90 @@ impl Failure {
         self.has_loss
     }
 
-    /// The manifests lack the whole workload that the guarantee is about:
-    /// `no container runs Sentinel`. A missing field is a violation.
-    pub fn absent(what: impl Into<String>) -> Self {
-        let cause = Cause { text: what.into(), absent: true, ..Cause::default() };
-        Self::skipped(cause.text.clone()).caused_by(cause)
-    }
-
-    /// The same failure with its cause as data, by which a report knows those that fail for the
-    /// same reason.
+    /// Sets the circumstance. `None` keeps the earlier one.
     #[must_use]
-    pub fn caused_by(self, cause: Cause) -> Self {
-        let titled = self.titled(&cause.text);
-        Self { cause: Some(Box::new(cause)), ..titled }
+    pub(crate) fn due_to(self, circumstance: Option<Circumstance>) -> Self {
+        Self { circumstance: circumstance.or(self.circumstance), ..self }
     }
 
-    /// Its cause, where that is known as data.
+    pub(crate) fn is_due_to(&self, circumstance: Circumstance) -> bool {
+        self.circumstance == Some(circumstance)
+    }
+
+    /// Makes a violation inconclusive if `stall` has evidence that the machine stalled. Use it for
+    /// violations that depend on time.
     #[must_use]
-    pub fn cause(&self) -> Option<&Cause> {
-        self.cause.as_deref()
+    pub(crate) fn stalled_if(self, stall: Option<String>) -> Self {
+        if self.is_violation() && stall.is_some() {
+            self.undecided_if(stall).due_to(Some(Circumstance::Stall))
+        } else {
+            self
+        }
     }
 
-    /// Whether the manifests violate the guarantee.
+    /// Turns a violation into a skipped check if the assumption explains it.
+    ///
+    /// The assumption is a difference from production that concerns only this failure. The result
+    /// of the scenario lists it.
     #[must_use]
-    pub fn is_violation(&self) -> bool {
-        matches!(self.why, Why::Violated(_))
+    pub(crate) fn held_against(self, assumption: Option<Assumption>) -> Self {
+        let Some(assumption) = assumption.filter(Assumption::explains_failure) else { return self };
+
+        let mut failure =
+            self.downgrade_violation(Some(assumption.text.clone()), FailureReason::Skipped);
+        if failure.record.is_none() {
+            failure.record = Some(Box::new(assumption));
+        }
+        failure
     }
 
-    /// Whether the step needed a container of this image that was not started.
-    pub(super) fn lacks_program(&self, image: &str) -> bool {
-        matches!(&self.why, Why::Unsupported(unsupported) if unsupported.capability == Capability::Program(image.into()))
-    }
-
-    /// The step is inconclusive.
-    pub fn broken(why: impl Into<String>) -> Self {
-        Self::of(Why::Broken(why.into()))
-    }
-
-    /// An earlier step had to prepare for this one, which the team's code gave only later.
-    /// `earlier` is such as `the When`.
-    pub(super) fn unforeseen(earlier: &str) -> Self {
-        Self::broken(format!(
-            "{earlier} must prepare for this step, but had already run; put both in one call of \
-             `step`"
-        ))
-    }
-
-    /// Holds it against a record that is about this failure alone. The result of the scenario lists
-    /// that record.
-    #[must_use]
-    pub(crate) fn held_against(self, record: Option<Assumption>) -> Self {
-        let Some(record) = record.filter(Assumption::explains_failure) else { return self };
-        let skipped = self.in_doubt(Some(record.text.clone()), Why::Skipped);
-        Self { record: skipped.record.or_else(|| Some(Box::new(record))), ..skipped }
-    }
-
+    /// Returns the difference from production that explains the failure.
     pub(crate) fn record(&self) -> Option<&Assumption> {
         self.record.as_deref()
     }
 
-    /// Skips a violation that only keeps the scenario from being set up. A difference from
-    /// production needs a record instead.
+    /// Turns a violation into a skipped check if `doubt` gives a reason.
+    ///
+    /// Use it for a violation that only keeps the scenario from being set up. A difference from
+    /// production must be recorded as an assumption instead.
     #[must_use]
     pub fn unless(self, doubt: Option<String>) -> Self {
-        self.in_doubt(doubt, Why::Skipped)
+        self.downgrade_violation(doubt, FailureReason::Skipped)
     }
 
-    /// Makes a violation inconclusive if something else may have caused it.
+    /// Makes a violation inconclusive if `other` names something else that may have caused it.
     #[must_use]
     pub fn undecided_if(self, other: Option<String>) -> Self {
-        self.in_doubt(other, Why::Broken)
+        self.downgrade_violation(other, FailureReason::Broken)
     }
 
-    fn in_doubt(self, doubt: Option<String>, instead: fn(String) -> Why) -> Self {
-        match (&self.why, doubt) {
-            (Why::Violated(seen), Some(doubt)) => Self {
-                why: instead(format!("{doubt}; {seen}")),
-                title: None,
-                cause: None,
-                findings: Box::default(),
-                ..self
-            }
-            .titled(&doubt),
-            _ => self,
-        }
+    /// Turns a violation into the kind of failure that `new_kind` makes. Its message then begins
+    /// with `doubt`. Does nothing to other failures, or without a doubt.
+    fn downgrade_violation(
+        self,
+        doubt: Option<String>,
+        new_kind: fn(String) -> FailureReason,
+    ) -> Self {
+        let (FailureReason::Violated(message), Some(doubt)) = (&self.why, doubt) else {
+            return self;
+        };
+
+        let why = new_kind(format!("{doubt}; {message}"));
+        let downgraded = Self { why, title: None, cause: None, findings: Box::default(), ..self };
+        downgraded.titled(&doubt)
     }
 
-    /// Left out on purpose.
-    pub fn skipped(reason: impl Into<String>) -> Self {
-        Self::of(Why::Skipped(reason.into()))
-    }
-
-    /// The target cannot do it.
-    pub fn unsupported(capability: Capability, reason: impl Into<String>) -> Self {
-        Unsupported { capability, reason: reason.into() }.into()
-    }
-
-    /// The outcome of a scenario that ended with this at the step.
+    /// Returns the outcome of a scenario that ended with this failure at `step`.
     #[must_use]
     pub fn at(self, step: String) -> Outcome {
         match self.why {
-            Why::Violated(message) => Outcome::Failed { step, message },
-            Why::Unsupported(unsupported) => Outcome::Unsupported {
+            FailureReason::Violated(message) => Outcome::Failed { step, message },
+            FailureReason::Unsupported(unsupported) => Outcome::Unsupported {
                 capability: unsupported.capability,
                 reason: unsupported.reason,
             },
-            Why::Skipped(reason) => Outcome::Skipped { reason },
-            Why::Broken(message) => Outcome::Broken { step, message },
+            FailureReason::Skipped(reason) => Outcome::Skipped { reason },
+            FailureReason::Broken(message) => Outcome::Broken { step, message },
         }
     }
 }
@@ -436,14 +506,16 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.why {
-            Why::Violated(text) | Why::Skipped(text) | Why::Broken(text) => f.write_str(text),
-            Why::Unsupported(unsupported) => unsupported.fmt(f),
+            FailureReason::Violated(text)
+            | FailureReason::Skipped(text)
+            | FailureReason::Broken(text) => f.write_str(text),
+            FailureReason::Unsupported(unsupported) => unsupported.fmt(f),
         }
     }
 }
 
-/// The whole chain of causes on one line.
-fn chain(error: impl Into<anyhow::Error>) -> String {
+/// Formats an error and all its sources on one line.
+fn with_sources(error: impl Into<anyhow::Error>) -> String {
     format!("{:#}", error.into())
 }
 
@@ -451,21 +523,21 @@ impl From<TargetError> for Failure {
     fn from(error: TargetError) -> Self {
         match error {
             TargetError::Unsupported(unsupported) => unsupported.into(),
-            // What an API server refuses, a team cannot deploy.
+            // Manifests that the API server refuses cannot be deployed, so this is a violation.
             refused @ TargetError::Refused { .. } => {
-                let text = chain(refused);
+                let text = with_sources(refused);
                 Self::violated(&text)
                     .titled("the API server refuses an object of the manifests")
                     .titled(&text)
             }
-            other => Self::broken(chain(other)),
+            other => Self::broken(with_sources(other)),
         }
     }
 }
 
 impl From<Unsupported> for Failure {
     fn from(unsupported: Unsupported) -> Self {
-        Self::of(Why::Unsupported(Box::new(unsupported)))
+        Self::new(FailureReason::Unsupported(Box::new(unsupported)))
     }
 }
 
@@ -487,9 +559,10 @@ impl From<TimedOut> for Failure {
 
 impl From<&ManifestError> for Failure {
     fn from(error: &ManifestError) -> Self {
-        let causes =
+        let errors =
             std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
-        let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+        let text = errors.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+
         // A mistake in the manifests is a violation. A path that cannot be read is not.
         let failure = if error.is_a_finding() { Self::violated(text) } else { Self::broken(text) };
         failure
@@ -499,15 +572,15 @@ impl From<&ManifestError> for Failure {
     }
 }
 
-impl From<crate::survival::traffic::TrafficError> for Failure {
-    fn from(error: crate::survival::traffic::TrafficError) -> Self {
-        Self::broken(chain(error))
+impl From<TrafficError> for Failure {
+    fn from(error: TrafficError) -> Self {
+        Self::broken(with_sources(error))
     }
 }
 
 impl From<serde_json::Error> for Failure {
     fn from(error: serde_json::Error) -> Self {
-        Self::broken(chain(error))
+        Self::broken(with_sources(error))
     }
 }
 

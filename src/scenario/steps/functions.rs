@@ -1,4 +1,7 @@
-//! Finds the function of a step, and calls it.
+//! Finds the function that implements a Gherkin step, and calls it.
+//!
+//! There are three sources: functions under `#[given]`, `#[when]` and `#[then]`, built-in steps
+//! that are defined in Gherkin, and steps that the user's program registers in Rust.
 
 use super::{
     Failure, RustStep, Step, World,
@@ -22,7 +25,7 @@ use cucumber::{
 use futures::{FutureExt as _, future::LocalBoxFuture};
 use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
 
-/// A step function with one of its wordings.
+/// A step function with one keyword and pattern. A function with several attributes has several.
 #[derive(Clone, Copy)]
 pub(crate) struct Function {
     pub(crate) keyword: StepType,
@@ -32,21 +35,19 @@ pub(crate) struct Function {
 }
 
 impl Function {
-    /// The built-in steps, also those that are written in Gherkin, and this program's steps in
-    /// Rust.
+    /// Returns the step functions from all three sources.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
-        let definitions = definitions::built_in().iter().flat_map(Self::of_definition);
-        Self::with_attributes()
-            .chain(definitions)
-            .chain(rust_steps().iter().filter_map(Self::of_rust_step))
+        let defined_in_gherkin = definitions::built_in().iter().flat_map(Self::for_definition);
+        let registered_by_user = rust_steps().iter().filter_map(Self::from_rust_step);
+        Self::with_attributes().chain(defined_in_gherkin).chain(registered_by_user)
     }
 
-    /// Those under `#[given]`, `#[when]` and `#[then]`.
+    /// Returns the functions under `#[given]`, `#[when]` and `#[then]`.
     pub(super) fn with_attributes() -> impl Iterator<Item = Self> {
-        inventory::iter::<Attribute>.into_iter().map(Self::of_attribute)
+        inventory::iter::<Attribute>.into_iter().map(Self::from_attribute)
     }
 
-    fn of_attribute(attribute: &'static Attribute) -> Self {
+    fn from_attribute(attribute: &'static Attribute) -> Self {
         Self {
             keyword: attribute.keyword,
             pattern: attribute.pattern,
@@ -55,12 +56,14 @@ impl Function {
         }
     }
 
-    fn of_definition(definition: &'static Definition) -> impl Iterator<Item = Self> {
+    /// Returns one function for each keyword that the definition can be used with.
+    fn for_definition(definition: &'static Definition) -> impl Iterator<Item = Self> {
         let line = u32::try_from(definition.place.line).unwrap_or_default();
         let column = u32::try_from(definition.place.column).unwrap_or_default();
         let location = Location { path: definitions::BUILT_IN_FILE, line, column };
-        let keywords = [StepType::Given, StepType::When, StepType::Then].into_iter();
-        let keywords = keywords
+
+        let keywords = [StepType::Given, StepType::When, StepType::Then]
+            .into_iter()
             .filter(|keyword| definition.keywords.contains(&definitions::keyword(*keyword)));
         keywords.map(move |keyword| Self {
             keyword,
@@ -70,8 +73,9 @@ impl Function {
         })
     }
 
-    /// `None` if its expression is not valid, which ends the run before any scenario.
-    fn of_rust_step(step: &'static RustStep) -> Option<Self> {
+    /// Returns `None` if the step's expression is not valid. That error ends the run before any
+    /// scenario starts.
+    fn from_rust_step(step: &'static RustStep) -> Option<Self> {
         let location = Location {
             path: step.location.file(),
             line: step.location.line(),
@@ -89,14 +93,13 @@ impl Function {
         self.keyword == step.ty && self.pattern.is_match(&step.value)
     }
 
+    /// Captures the arguments from the step's text. Returns `None` if the pattern does not match.
     fn bind(self, step: &gherkin::Step) -> Option<BoundStep> {
         let groups = self.pattern.captures(&step.value)?;
         let names = self.pattern.capture_names().map(|name| name.map(str::to_owned));
         let values = groups.iter().map(|group| group.map_or("", |group| group.as_str()).to_owned());
-        Some(BoundStep {
-            function: self,
-            context: Context { step: step.clone(), matches: names.zip(values).collect() },
-        })
+        let context = Context { step: step.clone(), matches: names.zip(values).collect() };
+        Some(BoundStep { function: self, context })
     }
 }
 
@@ -107,16 +110,17 @@ pub(crate) struct BoundStep {
 }
 
 impl BoundStep {
-    /// `None` if the step is undefined.
+    /// Finds the function of a step. Returns `None` if the step is undefined.
     ///
     /// # Errors
-    /// Several functions match it.
+    /// Fails if several functions match the step.
     pub(crate) fn of(step: &gherkin::Step) -> Result<Option<Self>, AmbiguousMatchError> {
         let mut matching: Vec<Function> =
             Function::all().filter(|function| function.matches(step)).collect();
         if matching.len() < 2 {
             return Ok(matching.pop().and_then(|function| function.bind(step)));
         }
+
         matching.sort_by_key(|function| (function.pattern.as_str(), function.location));
         let possible_matches = matching
             .iter()
@@ -125,17 +129,20 @@ impl BoundStep {
         Err(AmbiguousMatchError { possible_matches })
     }
 
-    /// Calls the function. A panic is a bug, which the panic hook reports; the scenario is still
-    /// taken down.
+    /// Calls the function.
+    ///
+    /// A panic is a bug, which the panic hook reports. It is caught here, so that the scenario is
+    /// still cleaned up.
     pub(crate) async fn call(&self, world: &mut World) -> Step {
         Box::pin(earlier_logs::follow(world)).await?;
         let context = self.context_with_kept_values(world)?;
+
         let call = async |world: &mut World| (self.function.call)(world, context).await;
-        let called = AssertUnwindSafe(Box::pin(watch::run_step(world, &self.context.step, call)))
-            .catch_unwind()
-            .await;
-        match called {
-            // Any other step consists of such steps.
+        let running = Box::pin(watch::run_step(world, &self.context.step, call));
+        let outcome = AssertUnwindSafe(running).catch_unwind().await;
+
+        match outcome {
+            // Other steps consist of steps with a function, whose failures are explained already.
             Ok(Err(failure)) if has_function(&self.context.step) => {
                 Err(Box::pin(dependencies::explain(world, failure)).await)
             }
@@ -144,6 +151,8 @@ impl BoundStep {
         }
     }
 
+    /// Returns the arguments of the step, with each placeholder replaced by the value that an
+    /// earlier step has kept.
     fn context_with_kept_values(&self, world: &World) -> Step<Context> {
         let Some(filled) = placeholders::filled(world, &self.context.step)? else {
             return Ok(self.context.clone());
@@ -156,30 +165,34 @@ impl BoundStep {
         };
         inspect(&filled).map_err(Failure::broken)?;
 
-        // `gate` admits a command by its text as it is written.
+        // Restore the original text, because `gate` allows a command by its text as written.
         context.step.value.clone_from(&self.context.step.value);
         Ok(context)
     }
 }
 
-/// Runs a built-in definition in a scenario that a program has made. Those of features are expanded
-/// when they are read.
+/// Runs the steps that a built-in Gherkin definition stands for.
+///
+/// Only a scenario that a program has built needs this. In a feature file, definitions are expanded
+/// when the file is read.
 fn call_definition(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, Step> {
     Box::pin(async move {
-        for inner in &expand([&step], &Arc::default(), &[]).expect("a built-in definition expands")
-        {
-            BoundStep::of(inner)
+        let inner_steps =
+            expand([&step], &Arc::default(), &[]).expect("a built-in definition expands");
+        for inner_step in &inner_steps {
+            let bound = BoundStep::of(inner_step)
                 .ok()
                 .flatten()
-                .expect("a built-in definition has built-in steps")
-                .call(world)
-                .await?;
+                .expect("a built-in definition has built-in steps");
+            bound.call(world).await?;
         }
         Ok(())
     })
 }
 
 fn panic_message(panic: &(dyn Any + Send)) -> &str {
-    let formatted = panic.downcast_ref::<String>().map(String::as_str);
-    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without words")
+    if let Some(formatted) = panic.downcast_ref::<String>() {
+        return formatted;
+    }
+    panic.downcast_ref::<&str>().copied().unwrap_or("a panic without words")
 }

@@ -1,4 +1,7 @@
-//! Says on the tick what may still take away the writes that a check has just read back.
+//! Adds a caveat to a passed check if the writes that it read back may still be lost later.
+//!
+//! The keys may expire, or a script or CronJob in the manifests may delete them in bulk. Such code
+//! is not run here: it is recognised by searching commands and mounted files.
 
 use crate::{
     manifest::{
@@ -9,55 +12,58 @@ use crate::{
     survival::run::peers,
 };
 
-/// How client libraries name their methods, in lower case.
+// The names of Redis commands and of the methods of client libraries, in lower case.
 const FLUSHING: [&str; 2] = ["flushall", "flushdb"];
 const LISTING: [&str; 5] = ["keys", "scan", "scan_each", "scan_iter", "scaniterator"];
 const REMOVING: [&str; 5] = ["del", "delete", "expire", "pexpire", "unlink"];
+
 /// Programs that run an application's code.
 const RUNTIMES: [&str; 10] =
     ["bundle", "dotnet", "java", "node", "npm", "perl", "php", "python", "rake", "ruby"];
 
+/// Adds caveats for code that may delete the written keys later, and for keys that will expire.
 pub(super) async fn qualify_kept_writes(world: &mut World) -> Step {
     qualify_deletions(world).await?;
 
     let run = world.run().await?;
-    if let Some((key, left)) = Box::pin(run.first_to_expire()).await? {
-        caveat::add(
-            world,
-            "until they expire",
-            format!(
-                "{key} was written without a time to live, and expires in {} s",
-                left.as_secs()
-            ),
+    if let Some((key, time_left)) = Box::pin(run.first_to_expire()).await? {
+        let reason = format!(
+            "{key} was written without a time to live, and expires in {} s",
+            time_left.as_secs()
         );
+        caveat::add(world, "until they expire", reason);
     }
     Ok(())
 }
 
-/// Names the code of the manifests that deletes keys of this Redis in bulk, and the clients whose
-/// code they do not show.
+/// Reports the first code in the manifests that deletes keys of this Redis in bulk, and each client
+/// whose code the manifests do not show.
 pub(super) async fn qualify_deletions(world: &mut World) -> Step {
     let set = world.stage.whole_set().await?;
     let redis = world.stage.redis()?.role;
     let index = Index::of(&set);
     let roles = Roles::of_index(&index);
-    let own: Vec<&Server> = peers(&roles, &redis).into_iter().map(|(server, _)| server).collect();
-
-    let mut deletions = Vec::new();
-    let running = set.workloads().filter(|workload| {
+    let own_servers: Vec<&Server> =
+        peers(&roles, &redis).into_iter().map(|(server, _)| server).collect();
+    let active_workloads = set.workloads().filter(|workload| {
         workload.object.json["spec"]["suspend"] != true && workload.replicas() != Some(0)
     });
-    for container in running.flat_map(|workload| workload.containers()) {
+
+    let mut deletions = Vec::new();
+    for container in active_workloads.flat_map(|workload| workload.containers()) {
         let commands = Script::all_commands(&index, &container);
-        if let Some(reason) = deleting_code(&index, &container, &commands) {
-            if !is_for_another_redis(&index, &container, &own, &roles) {
-                deletions.push(reason);
+        if let Some(deletion) = describe_bulk_deletion(&index, &container, &commands) {
+            if !is_for_another_redis(&index, &container, &own_servers, &roles) {
+                deletions.push(deletion);
             }
-        } else if own
-            .iter()
-            .any(|server| is_unread_client(&index, &container, &commands, server, &roles))
-        {
-            name_unread_client(world, &container);
+            continue;
+        }
+
+        let has_hidden_code = own_servers.iter().any(|server| {
+            is_client_with_hidden_code(&index, &container, &commands, server, &roles)
+        });
+        if has_hidden_code {
+            report_hidden_code(world, &container);
         }
     }
 
@@ -67,9 +73,11 @@ pub(super) async fn qualify_deletions(world: &mut World) -> Step {
     Ok(())
 }
 
-/// A CronJob is certain to act after the check. Any other client only may, as the clients of every
-/// Redis do.
-fn name_unread_client(world: &mut World, container: &Container<'_>) {
+/// Reports a client whose code the manifests do not show.
+///
+/// A CronJob is certain to run after the check, so it gets a caveat. Any other client gets at most
+/// a note, because every Redis has clients that might delete keys.
+fn report_hidden_code(world: &mut World, container: &Container<'_>) {
     let object = container.workload.object;
     let reason = format!(
         "{} uses this Redis, and the test cannot see what its code deletes later",
@@ -82,49 +90,67 @@ fn name_unread_client(world: &mut World, container: &Container<'_>) {
     }
 }
 
-/// Whether a container runs beside another Redis or names one, and does neither for ours.
+/// Whether a container works on some Redis, but on none of `own_servers`.
 pub(super) fn is_for_another_redis(
     index: &Index<'_>,
     container: &Container<'_>,
-    own: &[&Server],
+    own_servers: &[&Server],
     roles: &Roles,
 ) -> bool {
-    let key = container.workload.object.key();
     let calls = Call::all_of(index, container);
-    let is_named = |server: &Server| {
-        if calls.is_empty() {
-            has_address_of(index, container, server, roles)
-        } else {
-            is_called(server, &calls)
-        }
-    };
-    let is_meant = |server: &Server| server.id.workload == key || is_named(server);
-    !own.iter().copied().any(is_meant) && roles.redis.iter().any(|redis| is_meant(&redis.server))
+    let is_target = |server: &Server| works_on(index, container, &calls, server, roles);
+
+    if own_servers.iter().copied().any(is_target) {
+        return false;
+    }
+    roles.redis.iter().any(|redis| is_target(&redis.server))
 }
 
+/// Whether a container runs in the pod of this server, or names the server. The `calls` that its
+/// commands make take precedence over the addresses that it is given.
+fn works_on(
+    index: &Index<'_>,
+    container: &Container<'_>,
+    calls: &[Call],
+    server: &Server,
+    roles: &Roles,
+) -> bool {
+    if server.id.workload == container.workload.object.key() {
+        true
+    } else if calls.is_empty() {
+        has_address_of(index, container, server, roles)
+    } else {
+        is_called(server, calls)
+    }
+}
+
+/// Whether a container is given the address of a Service that leads to this server.
 fn has_address_of(
     index: &Index<'_>,
     container: &Container<'_>,
     server: &Server,
     roles: &Roles,
 ) -> bool {
+    let pod_services = server.pod_services(index);
+    let mut services: Vec<_> = server.services.iter().collect();
+    services.extend(pod_services.iter().map(|(_, service)| service));
+
     let key = container.workload.object.key();
-    let clients = roles
+    roles
         .clients
         .iter()
-        .filter(|client| client.id.workload == key && client.id.pointer == container.pointer);
-    let mut addresses = clients.flat_map(|client| &client.addresses);
-    let of_pods = server.pod_services(index);
-    let services = || server.services.iter().chain(of_pods.iter().map(|(_, service)| service));
-    addresses.any(|address| services().any(|service| service.key == address.service))
+        .filter(|client| client.id.workload == key && client.id.pointer == container.pointer)
+        .flat_map(|client| &client.addresses)
+        .any(|address| services.iter().any(|service| service.key == address.service))
 }
 
+/// Whether one of the calls names a Service of this server.
 fn is_called(server: &Server, calls: &[Call]) -> bool {
     server.services.iter().any(|service| calls.iter().any(|call| call.names(service)))
 }
 
 /// Whether a container may use this Redis from code that the manifests do not show.
-fn is_unread_client(
+fn is_client_with_hidden_code(
     index: &Index<'_>,
     container: &Container<'_>,
     commands: &[Command],
@@ -135,33 +161,38 @@ fn is_unread_client(
     if commands.iter().any(runs_code_of_its_image) {
         return has_address || is_called(server, &Call::all_of(index, container));
     }
-    // A `PING` may only wait for Redis, or be a probe.
-    has_address
-        && !commands.iter().any(|command| command.is_redis_cli() && !command.has_argument("ping"))
+
+    // A `PING` does not show what the container does: it may only wait for Redis, or be a probe.
+    let shows_its_requests =
+        commands.iter().any(|command| command.is_redis_cli() && !command.has_argument("ping"));
+    has_address && !shows_its_requests
 }
 
+/// Whether a command runs a program of the application or a language runtime, rather than a
+/// standard tool or a script from the manifests.
 fn runs_code_of_its_image(command: &Command) -> bool {
-    let Some(path) =
-        command.words.first().filter(|_| !command.is_followed && !command.is_redis_cli())
-    else {
+    if command.is_followed || command.is_redis_cli() {
         return false;
-    };
-    let is_tool = !path.contains('/') || path.starts_with("/bin/") || path.starts_with("/usr/bin/");
+    }
+    let Some(path) = command.words.first() else { return false };
+
+    let is_standard_tool =
+        !path.contains('/') || path.starts_with("/bin/") || path.starts_with("/usr/bin/");
     let without_version =
         command.program().trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
-    !is_tool || RUNTIMES.contains(&without_version)
+    !is_standard_tool || RUNTIMES.contains(&without_version)
 }
 
-/// Says where a container deletes keys in bulk: in a command, in a program that a command is given,
-/// or in a mounted file.
-fn deleting_code(
+/// Says where a container deletes keys in bulk: in a command, in a program that is passed to a
+/// command, or in a mounted file. Returns `None` if no such code is found.
+fn describe_bulk_deletion(
     index: &Index<'_>,
     container: &Container<'_>,
     commands: &[Command],
 ) -> Option<String> {
-    let with_program =
-        || commands.iter().find(|command| deletes_in_bulk(&command.lines().join("\n")));
-    if let Some(command) = bulk_deletion(commands).or_else(with_program) {
+    let deleting_command = find_deleting_command(commands)
+        .or_else(|| commands.iter().find(|command| deletes_in_bulk(&command.lines().join("\n"))));
+    if let Some(command) = deleting_command {
         return Some(format!("the command at {} deletes or expires keys", command.place));
     }
 
@@ -170,59 +201,78 @@ fn deleting_code(
     let has_crontab = files.iter().any(|(_, text)| text.lines().any(is_cron_entry));
     let (path, _) = files
         .iter()
-        .find(|(_, text)| deletes_in_bulk(text) || has_crontab && deletes_with_redis_cli(text))?;
+        .find(|(_, text)| deletes_in_bulk(text) || (has_crontab && deletes_with_redis_cli(text)))?;
     Some(format!("{path} of {} deletes or expires keys", container.workload.object.subject()))
 }
 
 /// Whether a program calls a client library to empty a database, or to list and to remove keys.
 fn deletes_in_bulk(program: &str) -> bool {
+    // PHP and Perl call methods with `->`.
     let program = program.to_lowercase().replace("->", ".");
-    let lines = program
+    if !program.contains("redis") {
+        return false;
+    }
+
+    let code_lines = program
         .lines()
         .map(str::trim_start)
         .filter(|line| !line.starts_with('#') && !line.starts_with("//"));
+    // Any name after a dot counts as a method.
     let methods: Vec<&str> =
-        lines.flat_map(|line| line.split('.').skip(1)).map(leading_name).collect();
+        code_lines.flat_map(|line| line.split('.').skip(1)).map(leading_name).collect();
+
     let calls_any = |names: &[&str]| methods.iter().any(|method| names.contains(method));
-    program.contains("redis")
-        && (calls_any(&FLUSHING) || calls_any(&LISTING) && calls_any(&REMOVING))
+    calls_any(&FLUSHING) || (calls_any(&LISTING) && calls_any(&REMOVING))
 }
 
+/// Returns the identifier that the text begins with.
 fn leading_name(text: &str) -> &str {
     text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().unwrap_or_default()
 }
 
 fn is_cron_entry(line: &str) -> bool {
-    line.starts_with(|first: char| first.is_ascii_digit() || "*@".contains(first))
-        && line.contains(' ')
+    let starts_like_schedule =
+        line.starts_with(|first: char| first.is_ascii_digit() || "*@".contains(first));
+    starts_like_schedule && line.contains(' ')
 }
 
-/// Whether lines of shell empty a database, or list and remove keys.
-fn deletes_with_redis_cli(text: &str) -> bool {
-    let calls: Vec<&str> = text
+/// Whether the text of a shell script empties a database, or lists and removes keys.
+fn deletes_with_redis_cli(script: &str) -> bool {
+    let cli_lines: Vec<&str> = script
         .lines()
         .filter(|line| line.contains("-cli ") && !line.trim_start().starts_with('#'))
         .collect();
-    let sends_any =
-        |names: &[&str]| calls.iter().any(|line| names.iter().any(|name| has_words(line, name)));
-    sends_any(&FLUSHING) || sends_any(&LISTING) && sends_any(&REMOVING)
+
+    let sends_any = |names: &[&str]| cli_lines.iter().any(|line| has_any_word(line, names));
+    sends_any(&FLUSHING) || (sends_any(&LISTING) && sends_any(&REMOVING))
 }
 
-/// A command that empties a database, or removes keys that the script has listed.
-fn bulk_deletion(commands: &[Command]) -> Option<&Command> {
-    let requests = || commands.iter().filter(|command| command.is_redis_cli());
-    if let Some(flush) =
-        requests().find(|command| names_any(command, &FLUSHING) && !command.has_argument("acl"))
-    {
-        return Some(flush);
+fn has_any_word(line: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| has_words(line, word))
+}
+
+/// Finds a command that empties a database, or that removes keys which the script has listed.
+fn find_deleting_command(commands: &[Command]) -> Option<&Command> {
+    let cli_commands: Vec<&Command> =
+        commands.iter().filter(|command| command.is_redis_cli()).collect();
+
+    // An `ACL` command names `FLUSHALL` only to allow or forbid it.
+    let flush = cli_commands
+        .iter()
+        .copied()
+        .find(|command| is_given_any(command, &FLUSHING) && !command.has_argument("acl"));
+    if flush.is_some() {
+        return flush;
     }
-    if !requests().any(|command| names_any(command, &["keys", "scan"])) {
+
+    let lists_keys = cli_commands.iter().any(|command| is_given_any(command, &["keys", "scan"]));
+    if !lists_keys {
         return None;
     }
-    commands.iter().find(|command| names_any(command, &["del", "unlink", "expire", "pexpire"]))
+    commands.iter().find(|command| is_given_any(command, &["del", "unlink", "expire", "pexpire"]))
 }
 
-fn names_any(command: &Command, words: &[&str]) -> bool {
+fn is_given_any(command: &Command, words: &[&str]) -> bool {
     words.iter().any(|word| command.is_given(word))
 }
 

@@ -1,9 +1,13 @@
-//! The steps that features may use, by topic. A step knows no target, only its verbs and
-//! capabilities.
+//! The steps that features may use, by topic. A step does not know which target it runs on: it
+//! uses only the operations and capabilities that a target offers.
+//!
+//! A step is an async function under `#[given]`, `#[when]` or `#[then]`. It receives the [`World`]
+//! of its scenario, and returns a [`Failure`] if it does not pass.
 
 mod access;
 mod advice;
 mod alert_messages;
+mod alert_simulation;
 mod aliases;
 mod application;
 mod backup;
@@ -27,6 +31,7 @@ pub(crate) mod requests;
 mod resolve;
 pub(crate) mod runbook;
 pub(crate) mod stage;
+mod stated_metrics;
 pub(crate) mod survival;
 mod traits;
 pub(crate) mod words;

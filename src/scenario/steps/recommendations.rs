@@ -1,5 +1,7 @@
-//! Checks that go beyond what a document promises. If one fails, its scenario passes with a
-//! warning.
+//! Steps that are only recommended, because they go beyond what a document guarantees.
+//!
+//! Every step after `the rest is only recommended` is such a recommendation. If one fails, its
+//! scenario passes with a warning.
 
 use crate::{
     plan::spec::declare,
@@ -8,11 +10,12 @@ use crate::{
 };
 use cucumber::{gherkin::StepType, given, then};
 
-/// The warnings of a scenario.
+/// Whether a scenario has reached its recommendations, and the warnings that it has collected.
 #[derive(Debug, Default)]
 pub(in crate::scenario::steps) struct Recommendations {
     /// The remaining steps are recommendations.
     active: bool,
+    /// The guarantee itself is checked by an earlier step or by another scenario.
     follows_a_check: bool,
     warnings: Vec<Finding>,
 }
@@ -32,10 +35,13 @@ impl World {
         match failure.clone().at(String::new()) {
             Outcome::Failed { message, .. } => {
                 let case = &self.stage.case;
-                let fallback = || {
-                    not_met(&case.scenario.written(self.step), &case.scenario.name, &case.guarantee)
+                let title = match failure.title() {
+                    Some(title) => title.to_owned(),
+                    None => {
+                        let step = case.scenario.written(self.step);
+                        not_met(&step, &case.scenario.name, &case.guarantee)
+                    }
                 };
-                let title = failure.title().map_or_else(fallback, str::to_owned);
                 let warning = self.advice(&failure).into_warning(case, title, &message);
                 self.recommendations.warnings.push(warning);
             }
@@ -48,20 +54,21 @@ impl World {
     }
 }
 
-/// Makes a warning of the failure of a recommended step. Under a mutant of its guarantee it stays a
-/// failure, which kills the mutant.
+/// Turns the failure of a recommended step into a warning, and returns any other failure.
+///
+/// Under a mutant of the guarantee, the failure stays a failure, so that it kills the mutant.
 pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> Step {
-    if !world.recommendations.active
-        || world.stage.case.mutant.is_some_and(|mutant| !mutant.is_general())
-    {
+    let has_specific_mutant = world.stage.case.mutant.is_some_and(|mutant| !mutant.is_general());
+    if !world.recommendations.active || has_specific_mutant {
         return Err(failure);
     }
     if failure.is_blocked() || failure.is_due_to(Circumstance::BuildError) {
         return Err(failure.blocked());
     }
+
     // A scenario that has checked nothing must not pass because its setup was skipped.
-    let is_excused = failure.is_violation() || world.recommendations.follows_a_check;
-    if is_excused { world.warn(failure) } else { Err(failure) }
+    let may_pass = failure.is_violation() || world.recommendations.follows_a_check;
+    if may_pass { world.warn(failure) } else { Err(failure) }
 }
 
 pub(crate) fn add_warnings(world: &mut World, warnings: Vec<Finding>) {
@@ -78,16 +85,11 @@ declare!(the_rest_is_recommended: OnlyReads, BeginsRecommendations);
 #[then("the rest is only recommended")]
 async fn the_rest_is_recommended(world: &mut World) -> Step {
     world.check_own_tasks()?;
-    let follows_a_check = world
-        .stage
-        .case
-        .scenario
-        .steps
-        .with_roles()
-        .take(world.step)
-        .any(|(_, role)| role == StepType::Then);
-    // The built-in guarantees have other scenarios that check them. A team's may have only this
-    // one.
+
+    let steps = &world.stage.case.scenario.steps;
+    let follows_a_check =
+        steps.with_roles().take(world.step).any(|(_, role)| role == StepType::Then);
+    // A built-in guarantee has other scenarios that check it. A user's may have only this one.
     world.recommendations.follows_a_check = world.stage.case.is_built_in() || follows_a_check;
     world.recommendations.active = true;
     Ok(())

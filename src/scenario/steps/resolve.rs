@@ -11,38 +11,60 @@ use crate::{
     },
 };
 
-/// Fails unless the manifests have what a step names as this kind of thing.
+/// Fails unless the manifests have something of this `kind` with this `name`, such as the `Service`
+/// or the `claim` that a step names.
 pub(crate) fn resolve(set: &ManifestSet, kind: &str, name: &str) -> Step {
-    let of_kind = |kind| set.of_kind(kind).collect::<Vec<_>>();
     match kind {
         "Service" if name.contains(':') => service(set, name).map(drop),
-        "Service" => only(kind, name, &of_kind("Service")).map(drop),
-        // A file is no object.
+        "Service" => {
+            let services: Vec<_> = set.of_kind("Service").collect();
+            only(kind, name, &services).map(drop)
+        }
+        // A file is not an object of the manifests.
         "file" => Ok(()),
         "workload" => workload(set, name).map(drop),
         "Job" => jobs::find(set, name).map(drop),
-        "claim"
-            if set.of_kind("StatefulSet").any(|owner| claim_template(owner, name).is_some()) =>
-        {
-            Ok(())
+        "claim" => resolve_claim(set, name),
+        "Redis" => resolve_redis(set, name),
+        _ => {
+            let objects: Vec<_> = set.objects.iter().collect();
+            only(kind, name, &objects).map(drop)
         }
-        "claim" => only(kind, name, &of_kind("PersistentVolumeClaim")).map(drop),
-        "Redis" => {
-            // A pod of a StatefulSet has its name and a number.
-            let (roles, of_pod) = (
-                Roles::of(set),
-                name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok()),
-            );
-            let is_called = |name| {
-                roles
-                    .servers()
-                    .filter_map(|server| set.get(&server.id.workload))
-                    .any(|workload| workload.is_called(name))
-            };
-            let is_only_a_request = of_pod.is_some_and(|(owner, _)| is_called(owner))
-                || roles.redis.len() < 2 && is_called(name);
-            if is_only_a_request { Ok(()) } else { redis(set, &roles, name).map(drop) }
-        }
-        _ => only(kind, name, &set.objects.iter().collect::<Vec<_>>()).map(drop),
     }
+}
+
+/// Accepts a claim template of a StatefulSet, or a PersistentVolumeClaim.
+fn resolve_claim(set: &ManifestSet, name: &str) -> Step {
+    if set.of_kind("StatefulSet").any(|owner| claim_template(owner, name).is_some()) {
+        return Ok(());
+    }
+
+    let claims: Vec<_> = set.of_kind("PersistentVolumeClaim").collect();
+    only("claim", name, &claims).map(drop)
+}
+
+/// Accepts a workload that runs Redis, or a name that only a request can be sent to: a pod of a
+/// Redis or Sentinel, or any of their workloads if there is at most one Redis.
+fn resolve_redis(set: &ManifestSet, name: &str) -> Step {
+    let roles = Roles::of(set);
+
+    // A pod of a StatefulSet is named after it, with an ordinal: `redis-0`.
+    if let Some((owner, ordinal)) = name.rsplit_once('-')
+        && ordinal.parse::<u32>().is_ok()
+        && names_a_server(set, &roles, owner)
+    {
+        return Ok(());
+    }
+    if roles.redis.len() < 2 && names_a_server(set, &roles, name) {
+        return Ok(());
+    }
+    redis(set, &roles, name).map(drop)
+}
+
+/// Whether the workload of a Redis or a Sentinel has this name.
+fn names_a_server(set: &ManifestSet, roles: &Roles, name: &str) -> bool {
+    roles
+        .servers()
+        .filter_map(|server| set.get(&server.id.workload))
+        .any(|workload| workload.is_called(name))
 }

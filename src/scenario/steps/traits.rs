@@ -1,16 +1,25 @@
-//! What a deployment has, in the terms by which a step's `Fix` lines state their conditions.
+//! Evaluates the conditions of a step's `Fix` lines, such as `with Sentinels` or
+//! `without a budget`.
 //!
-//! A term is one of [`Traits::has`], a setting such as `` `maxmemory` `` or `` `appendonly
-//! yes` ``, or a field of the Redis container or of its pod, such as `` `/livenessProbe` ``. A
-//! setting without a value counts only if it is not 0.
+//! A condition is `with` or `without` and a term. There are three kinds of terms:
+//!
+//! * A name from the list in [`Traits::has_named_trait`].
+//! * A Redis setting in backticks, such as `maxmemory` or `appendonly yes`. A setting without a
+//!   value holds only if it is set and not 0.
+//! * A field of the Redis container or of its pod in backticks, such as `/livenessProbe`.
 
 use crate::{
     manifest::{ManifestSet, Roles, roles::Sentinel},
     scenario::steps::{stage::workload::Redis, words},
-    survival::run::Run,
+    survival::{
+        observation::{Fault, Observation},
+        run::Run,
+        view::View,
+    },
 };
 use serde_json::Value;
 
+/// The deployment that conditions are evaluated against.
 pub(super) struct Traits<'a> {
     pub(super) set: &'a ManifestSet,
     pub(super) roles: &'a Roles,
@@ -18,17 +27,18 @@ pub(super) struct Traits<'a> {
     pub(super) seen: Seen,
 }
 
-/// What the run has shown.
+/// The facts that only a run can show. The default stands for a scenario without a run.
 #[derive(Default)]
 pub(super) struct Seen {
     /// A fault has not been healed.
     has_lasting_fault: bool,
     /// The last fault hit the master.
     has_hit_master: bool,
-    /// It hit other pods or their links, and the master's process still runs.
+    /// The last fault hit other pods or their links, and the master's process still runs.
     has_running_master: bool,
-    /// It hit only the master and is over, and that process still runs.
+    /// The last fault hit only the master and is over, and the master's process still runs.
     has_interrupted_master: bool,
+    /// The shortest `down-after-milliseconds` of the Sentinels, or 0 without Sentinels.
     down_after_ms: u64,
 }
 
@@ -37,30 +47,41 @@ impl Seen {
         let view = run.view();
         let down_after_ms =
             view.monitors().map(|(_, monitor)| monitor.down_after_ms).min().unwrap_or(0);
-        let mut seen =
-            Self { has_lasting_fault: run.has_lasting_fault(), down_after_ms, ..Self::default() };
+        let has_lasting_fault = run.has_lasting_fault();
+
         let observation = run.observation.borrow();
-        if let Some(fault) = observation.faults.last() {
-            let mut before =
-                observation.view_before(fault).into_iter().flat_map(|before| &before.members);
-            let master = before.find(|member| {
-                !member.is_sentinel && member.pod == fault.master && member.run_id.is_some()
-            });
-            let still_runs = master.is_some_and(|master| {
-                view.members.iter().any(|member| member.run_id == master.run_id)
-            });
-            let is_alone = fault.pods.iter().all(|pod| *pod == fault.master);
-            seen.has_hit_master = fault.pods.contains(&fault.master);
-            seen.has_running_master = still_runs && !is_alone;
-            seen.has_interrupted_master =
-                still_runs && is_alone && seen.has_hit_master && !seen.has_lasting_fault;
+        let Some(fault) = observation.faults.last() else {
+            return Self { has_lasting_fault, down_after_ms, ..Self::default() };
+        };
+
+        let has_hit_master = fault.pods.contains(&fault.master);
+        let has_hit_others = fault.pods.iter().any(|pod| *pod != fault.master);
+        let has_hit_only_master = has_hit_master && !has_hit_others;
+        let master_still_runs = master_outlived(fault, &observation, &view);
+        Self {
+            has_lasting_fault,
+            has_hit_master,
+            has_running_master: master_still_runs && has_hit_others,
+            has_interrupted_master: master_still_runs && has_hit_only_master && !has_lasting_fault,
+            down_after_ms,
         }
-        seen
     }
 }
 
+/// Whether the Redis process that was the master before the fault still runs in the `current` view.
+fn master_outlived(fault: &Fault, observation: &Observation, current: &View) -> bool {
+    let Some(before) = observation.view_before(fault) else { return false };
+    let master = before.members.iter().find(|member| {
+        !member.is_sentinel && member.pod == fault.master && member.run_id.is_some()
+    });
+    let Some(master) = master else { return false };
+
+    // A restarted Redis has a new run id.
+    current.members.iter().any(|member| member.run_id == master.run_id)
+}
+
 impl Traits<'_> {
-    /// Whether a condition such as `without a budget` holds. `None` if it is not one.
+    /// Whether a condition such as `without a budget` holds. `None` if it is not a known condition.
     pub(super) fn meets(&self, condition: &str) -> Option<bool> {
         match condition.split_once(' ')? {
             ("with", term) => self.has(term),
@@ -69,34 +90,37 @@ impl Traits<'_> {
         }
     }
 
+    /// Whether the deployment has what the term names. `None` if the term is unknown.
     fn has(&self, term: &str) -> Option<bool> {
-        let (role, sentinels) = (&self.redis.role, &self.roles.sentinels);
-        if let Some(code) = term.strip_prefix('`').and_then(|rest| rest.strip_suffix('`')) {
-            return Some(if code.starts_with('/') {
-                self.field(code).is_some()
-            } else {
-                self.has_setting(code)
-            });
+        if let Some(quoted) = term.strip_prefix('`').and_then(|rest| rest.strip_suffix('`')) {
+            if quoted.starts_with('/') {
+                return Some(self.has_container_or_pod_field(quoted));
+            }
+            return Some(self.has_setting(quoted));
         }
         if let Some(time) = term.strip_prefix("Sentinels that wait ") {
-            return Some(
-                time.parse::<words::Duration>()
-                    .is_ok_and(|time| u128::from(self.seen.down_after_ms) >= time.0.as_millis()),
-            );
+            return Some(self.sentinels_wait_at_least(time));
         }
-        Some(match term {
+        self.has_named_trait(term)
+    }
+
+    /// The same for a term that is a fixed name.
+    fn has_named_trait(&self, term: &str) -> Option<bool> {
+        let role = &self.redis.role;
+        let sentinels = &self.roles.sentinels;
+        let has_several_pods = role.server.replicas.is_some_and(|pods| pods > 1);
+
+        let has_trait = match term {
             "Sentinels" => !sentinels.is_empty(),
             "a cluster" => role.is_cluster(),
             "failover" => !sentinels.is_empty() || role.is_cluster(),
-            "replicas" => {
-                role.server.replicas.is_some_and(|pods| pods > 1)
-                    || self.roles.redis.iter().any(|redis| redis.replicates)
-            }
+            "replicas" => has_several_pods || self.roles.redis.iter().any(|redis| redis.replicates),
             "a majority quorum" => has_majority_quorum(sentinels),
-            "several pods" => role.server.replicas > Some(1),
+            "several pods" => has_several_pods,
             "a rolling update" => {
+                let strategy = self.workload_field("/spec/strategy/type");
                 self.redis.workload.kind == "Deployment"
-                    && self.at("/spec/strategy/type").is_none_or(|kind| kind != "Recreate")
+                    && strategy.is_none_or(|strategy| strategy != "Recreate")
             }
             "a budget" => !role.budgets.is_empty(),
             // An overlay may set that field too, and a budget with both kinds of limit is refused.
@@ -114,18 +138,29 @@ impl Traits<'_> {
             "a running master" => self.seen.has_running_master,
             "an interrupted master" => self.seen.has_interrupted_master,
             _ => return None,
-        })
+        };
+        Some(has_trait)
     }
 
-    fn at(&self, pointer: &str) -> Option<&Value> {
+    /// Whether every Sentinel waits at least this long before it considers a master down. A `time`
+    /// that is not a duration gives `false`.
+    fn sentinels_wait_at_least(&self, time: &str) -> bool {
+        let Ok(words::Duration(time)) = time.parse::<words::Duration>() else { return false };
+        u128::from(self.seen.down_after_ms) >= time.as_millis()
+    }
+
+    /// Returns the value at a JSON pointer in the workload of Redis.
+    fn workload_field(&self, pointer: &str) -> Option<&Value> {
         self.set.get(&self.redis.workload)?.at(pointer)
     }
 
-    fn field(&self, field: &str) -> Option<&Value> {
-        let of_container = self.at(&format!("{}{field}", self.redis.container_pointer()));
-        of_container.or_else(|| self.at(&format!("{}/spec{field}", self.redis.template)))
+    fn has_container_or_pod_field(&self, field: &str) -> bool {
+        let in_container = format!("{}{field}", self.redis.container_pointer());
+        let in_pod = format!("{}/spec{field}", self.redis.template);
+        self.workload_field(&in_container).is_some() || self.workload_field(&in_pod).is_some()
     }
 
+    /// `setting` is a name with the wanted value, or only a name, which must be set and not 0.
     fn has_setting(&self, setting: &str) -> bool {
         let config = &self.redis.role.server.config;
         match setting.split_once(' ') {
@@ -137,11 +172,12 @@ impl Traits<'_> {
     }
 }
 
+/// Whether each quorum that is known is more than half of the Sentinel pods.
 fn has_majority_quorum(sentinels: &[Sentinel]) -> bool {
-    let count: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
+    let pods: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
     sentinels
         .iter()
         .flat_map(|sentinel| &sentinel.monitors)
         .filter_map(|monitor| monitor.quorum)
-        .all(|quorum| u64::from(quorum) > count / 2)
+        .all(|quorum| u64::from(quorum) > pods / 2)
 }

@@ -1,39 +1,36 @@
-//! Fields of API objects as `kubectl` shows them, with its words for what is missing; reading is
-//! `manifest::json`.
+//! Reads fields of API objects for display, with the placeholders that `kubectl` shows for missing
+//! values. It builds on `manifest::json`.
 
 use crate::manifest::json;
 pub(super) use crate::manifest::json::{holds, list, text, texts};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The number at a JSON pointer; 0 where there is none.
+/// Returns the number at a JSON pointer, or 0 if there is none.
 pub(super) fn number(object: &Value, pointer: &str) -> i64 {
     json::number(object, pointer).unwrap_or_default()
 }
 
-/// `metadata.name`.
+/// Returns `metadata.name`.
 pub(super) fn name(object: &Value) -> &str {
     text(object, "/metadata/name")
 }
 
-/// `metadata.namespace`.
+/// Returns `metadata.namespace`.
 pub(super) fn namespace(object: &Value) -> &str {
     text(object, "/metadata/namespace")
 }
 
-/// A text, or `<none>` where it is empty.
+/// Returns the text, or `<none>` if it is empty.
 pub(super) fn or_none(text: &str) -> &str {
     if text.is_empty() { "<none>" } else { text }
 }
 
-/// `a=1,b=2`, or `<none>`.
+/// Formats a map like `a=1,b=2`, or as `<none>` if it is empty.
 pub(super) fn pairs(map: &BTreeMap<String, String>, separator: &str) -> String {
-    match map.is_empty() {
-        true => String::from("<none>"),
-        false => map
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect::<Vec<_>>()
-            .join(separator),
+    if map.is_empty() {
+        return String::from("<none>");
     }
+    let entries: Vec<_> = map.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    entries.join(separator)
 }

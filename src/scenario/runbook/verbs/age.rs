@@ -1,39 +1,64 @@
-//! How long ago something was, in the few letters that `kubectl` spends on it.
+//! Formats the age of an object as in the `AGE` column of `kubectl`.
 
 use crate::base::time;
 use std::time::SystemTime;
 
-/// `5s`, `3m10s`, `2d`; `<unknown>` for what is no time.
-pub(super) fn since(written: &str) -> String {
-    let second = |moment: SystemTime| {
-        moment
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .map_or(0, |since| since.as_secs().cast_signed())
-    };
-    time::read(written).map_or_else(
-        || String::from("<unknown>"),
-        |then| short(second(SystemTime::now()) - second(then)),
-    )
+const MINUTE: i64 = 60;
+const HOUR: i64 = 60 * MINUTE;
+const DAY: i64 = 24 * HOUR;
+const YEAR: i64 = 365 * DAY;
+
+/// Returns the time since a timestamp, such as `5s`, `3m10s` or `2d`. Returns `<unknown>` if the
+/// timestamp is invalid.
+pub(super) fn since(timestamp: &str) -> String {
+    match time::read(timestamp) {
+        Some(then) => format_age(unix_seconds(SystemTime::now()) - unix_seconds(then)),
+        None => String::from("<unknown>"),
+    }
 }
 
-fn short(seconds: i64) -> String {
-    let two = |big: i64, big_unit: &str, small: i64, small_unit: &str| match small {
+fn unix_seconds(moment: SystemTime) -> i64 {
+    let since_epoch = moment.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    since_epoch.as_secs().cast_signed()
+}
+
+/// Formats an age in one or two units. The greater the age, the coarser the units.
+fn format_age(seconds: i64) -> String {
+    let minutes = seconds / MINUTE;
+    let hours = seconds / HOUR;
+    let days = seconds / DAY;
+    let years = seconds / YEAR;
+
+    if seconds < -1 {
+        String::from("<invalid>")
+    } else if seconds <= 0 {
+        String::from("0s")
+    } else if minutes < 2 {
+        format!("{seconds}s")
+    } else if minutes < 10 {
+        two_units(minutes, "m", seconds % 60, "s")
+    } else if hours < 3 {
+        format!("{minutes}m")
+    } else if hours < 8 {
+        two_units(hours, "h", minutes % 60, "m")
+    } else if days < 2 {
+        format!("{hours}h")
+    } else if days < 8 {
+        two_units(days, "d", hours % 24, "h")
+    } else if years < 2 {
+        format!("{days}d")
+    } else if years < 8 {
+        two_units(years, "y", days % 365, "d")
+    } else {
+        format!("{years}y")
+    }
+}
+
+/// Formats an age like `3m10s`, or like `3m` if the smaller amount is zero.
+fn two_units(big: i64, big_unit: &str, small: i64, small_unit: &str) -> String {
+    match small {
         0 => format!("{big}{big_unit}"),
         _ => format!("{big}{big_unit}{small}{small_unit}"),
-    };
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86400);
-    match seconds {
-        ..-1 => String::from("<invalid>"),
-        -1..=0 => String::from("0s"),
-        1..120 => format!("{seconds}s"),
-        120..600 => two(minutes, "m", seconds % 60, "s"),
-        600..10_800 => format!("{minutes}m"),
-        10_800..28_800 => two(hours, "h", minutes % 60, "m"),
-        28_800..172_800 => format!("{hours}h"),
-        172_800..691_200 => two(days, "d", hours % 24, "h"),
-        691_200..63_072_000 => format!("{days}d"),
-        63_072_000..252_288_000 => two(days / 365, "y", days % 365, "d"),
-        252_288_000.. => format!("{}y", days / 365),
     }
 }
 
@@ -53,7 +78,7 @@ mod tests {
     #[case(180_000, "2d2h")]
     #[case(8_640_000, "100d")]
     fn an_age_is_short(#[case] seconds: i64, #[case] expected: &str) {
-        assert_eq!(short(seconds), expected);
+        assert_eq!(format_age(seconds), expected);
     }
 
     #[test]

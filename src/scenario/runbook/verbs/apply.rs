@@ -13,53 +13,70 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tokio::fs;
 
-/// Applies what files or a kustomization hold.
+const KUSTOMIZATION_FILES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+const MANIFEST_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
+/// Applies the objects of manifest files or of a kustomization.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     if let Some(word) = args.words.first() {
         return Err(Halt::error(format!("unexpected argument: {word}; give -k FOLDER or -f FILE")));
     }
-    let objects = objects(call, &args).await?;
-    let objects = call.without_not_started(objects)?;
-    let mut before = Vec::new();
-    for object in &objects {
-        before.push(call.target.get(&object.key()).await?);
+    let loaded = objects(call, &args).await?;
+    let to_apply = call.without_not_started(loaded)?;
+
+    let mut live_before = Vec::new();
+    for object in &to_apply {
+        live_before.push(call.target.get(&object.key()).await?);
     }
-    let applied = call.target.apply(&objects).await?;
-    for (object, before) in objects.iter().zip(before) {
+
+    let applied = call.target.apply(&to_apply).await?;
+
+    for (object, before) in to_apply.iter().zip(live_before) {
         let after = call.target.get(&object.key()).await?;
-        let outcome = match (version(before.as_ref()), version(after.as_ref())) {
-            _ if before.is_none() => "created",
-            (Some(old), Some(new)) if old == new => "unchanged",
-            _ => "configured",
-        };
+        let outcome = describe_change(before.as_ref(), after.as_ref());
         call.line(format!("{} {outcome}", label(object))).await?;
     }
     say_remarks(call, applied).await
 }
 
-/// Says what the target accepted and does not carry out.
+/// Returns the word that `kubectl apply` prints for an object, given its live state before and
+/// after.
+fn describe_change(before: Option<&Value>, after: Option<&Value>) -> &'static str {
+    if before.is_none() {
+        return "created";
+    }
+    match (resource_version(before), resource_version(after)) {
+        (Some(old), Some(new)) if old == new => "unchanged",
+        _ => "configured",
+    }
+}
+
+fn resource_version(object: Option<&Value>) -> Option<&str> {
+    object?.pointer("/metadata/resourceVersion")?.as_str()
+}
+
+/// Warns about everything that the target accepted but does not run or enforce, and stores the
+/// target's report in the call.
 pub(super) async fn say_remarks(call: &mut Call, applied: Applied) -> Result<(), Halt> {
-    for without in &applied.without_program {
-        call.warn(format!(
+    for skipped in &applied.without_program {
+        let warning = format!(
             "Warning: {}: container {} has no program here for {}",
-            without.owner, without.container, without.image
-        ))
-        .await?;
+            skipped.owner, skipped.container, skipped.image
+        );
+        call.warn(warning).await?;
     }
     for remark in &applied.remarks {
         call.warn(format!("Warning: {remark}")).await?;
     }
+
     call.applied = applied;
     Ok(())
 }
 
-fn version(object: Option<&Value>) -> Option<&str> {
-    object?.pointer("/metadata/resourceVersion")?.as_str()
-}
-
-/// `deployment.apps/redis`.
+/// Returns the object's name as `kubectl` prints it, such as `deployment.apps/redis`.
 pub(super) fn label(object: &Object) -> String {
-    let (kind, group) = (object.kind().to_lowercase(), object.group());
+    let kind = object.kind().to_lowercase();
+    let group = object.group();
     if group.is_empty() {
         format!("{kind}/{}", object.name())
     } else {
@@ -67,28 +84,30 @@ pub(super) fn label(object: &Object) -> String {
     }
 }
 
-/// The resource and key of an object of a file.
+/// Returns the API resource and the key of an object from a manifest. Fails if its kind is unknown.
 pub(super) fn known(object: &Object) -> Result<(&'static Resource, ObjectKey), Halt> {
-    let resource = kinds::of_kind(object.kind());
-    let unknown = || {
-        Halt::error(format!(
+    match kinds::of_kind(object.kind()) {
+        Some(resource) => Ok((resource, object.key())),
+        None => Err(Halt::error(format!(
             "no matches for kind \"{}\" in version \"{}\"",
             object.kind(),
             object.api_version()
-        ))
-    };
-    resource.map(|resource| (resource, object.key())).ok_or_else(unknown)
+        ))),
+    }
 }
 
-/// The objects that `-k` and `-f` name, in the namespace of `-n`.
+/// Loads the objects that `-k` or `-f` names, and puts them in the namespace of `-n`.
 pub(super) async fn objects(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
-    let mut set = match (args.one("kustomize"), args.all("filename").collect::<Vec<_>>().as_slice())
-    {
-        (Some(folder), []) => kustomization(&call.cwd.join(folder), &call.scope.options).await?,
-        (None, files @ [_, ..]) => files_of(call, args, files).await?,
+    let files: Vec<_> = args.all("filename").collect();
+    let mut set = match (args.one("kustomize"), files.as_slice()) {
         (None, []) => return Err(Halt::error("must specify one of -f and -k")),
+        (None, _) => load_files(call, args, &files).await?,
+        (Some(folder), []) => {
+            load_kustomization(&call.cwd.join(folder), &call.scope.options).await?
+        }
         (Some(_), _) => return Err(Halt::error("only one of -f or -k can be specified")),
     };
+
     if let Some(namespace) = args.one("namespace") {
         for object in &mut set.objects {
             place_in(object, namespace)?;
@@ -97,89 +116,115 @@ pub(super) async fn objects(call: &mut Call, args: &Args) -> Result<Vec<Object>,
     Ok(set.objects)
 }
 
-/// Puts an object that names no namespace into this one, and refuses another's.
+/// Moves an object whose manifest names no namespace into `namespace`. Fails if the manifest names
+/// a different one.
 pub(super) fn place_in(object: &mut Object, namespace: &str) -> Result<(), Halt> {
-    let own = object.namespace().to_owned();
-    if own.is_empty() || own == namespace {
+    let current = object.namespace().to_owned();
+    if current.is_empty() || current == namespace {
         return Ok(());
     }
-    if own == "default" && !object.places.contains_key("/metadata/namespace") {
+
+    let is_defaulted = current == "default" && !object.places.contains_key("/metadata/namespace");
+    if is_defaulted {
         object.json["metadata"]["namespace"] = json!(namespace);
         return Ok(());
     }
+
     Err(Halt::error(format!(
-        "the namespace from the provided object \"{own}\" does not match the namespace \
-         \"{namespace}\". You must pass '--namespace={own}' to perform this operation."
+        "the namespace from the provided object \"{current}\" does not match the namespace \
+         \"{namespace}\". You must pass '--namespace={current}' to perform this operation."
     )))
 }
 
-async fn kustomization(folder: &Path, options: &LoadOptions) -> Result<ManifestSet, Halt> {
-    const NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
-    if !NAMES.iter().any(|name| folder.join(name).is_file()) {
-        let words = "unable to find one of 'kustomization.yaml', 'kustomization.yml' or \
-                     'Kustomization' in directory";
-        return Err(Halt::error(format!("{words} '{}'", folder.display())));
+async fn load_kustomization(folder: &Path, options: &LoadOptions) -> Result<ManifestSet, Halt> {
+    if !KUSTOMIZATION_FILES.iter().any(|name| folder.join(name).is_file()) {
+        let message = "unable to find one of 'kustomization.yaml', 'kustomization.yml' or \
+                       'Kustomization' in directory";
+        return Err(Halt::error(format!("{message} '{}'", folder.display())));
     }
-    ManifestSet::load_with(folder, options).await.map_err(said)
+    ManifestSet::load_with(folder, options).await.map_err(load_error)
 }
 
-async fn files_of(call: &mut Call, args: &Args, names: &[&str]) -> Result<ManifestSet, Halt> {
+/// Loads the manifests that the values of `-f` name.
+async fn load_files(call: &mut Call, args: &Args, names: &[&str]) -> Result<ManifestSet, Halt> {
     let mut set = ManifestSet::default();
     for name in names {
-        let mut read = Vec::new();
-        if *name == "-" {
-            read.push((PathBuf::from("STDIN"), call.all_input().await?));
-        } else {
-            let path = call.cwd.join(name);
-            for file in
-                listed(&path, args.is("recursive", false)?).await.map_err(|_| missing(name))?
-            {
-                let bytes = fs::read(&file).await.map_err(|_| missing(name))?;
-                read.push((file, bytes));
-            }
-        }
-        for (file, bytes) in read {
+        for (file, bytes) in read_files(call, args, name).await? {
             let text = String::from_utf8(bytes)
                 .map_err(|_| Halt::error(format!("{} is no UTF-8 text", file.display())))?;
-            set.objects.extend(ManifestSet::parse(&text, &file).map_err(said)?.objects);
+            let parsed = ManifestSet::parse(&text, &file).map_err(load_error)?;
+            set.objects.extend(parsed.objects);
         }
     }
-    match set.objects.is_empty() {
-        true => Err(Halt::error("no objects passed to apply")),
-        false => Ok(set),
+
+    if set.objects.is_empty() {
+        return Err(Halt::error("no objects passed to apply"));
     }
+    Ok(set)
 }
 
-fn missing(name: &str) -> Halt {
+/// Returns the path and content of each file that one value of `-f` names. The value is a file, a
+/// folder, or `-` for standard input.
+async fn read_files(
+    call: &mut Call,
+    args: &Args,
+    name: &str,
+) -> Result<Vec<(PathBuf, Vec<u8>)>, Halt> {
+    if name == "-" {
+        let input = call.all_input().await?;
+        return Ok(vec![(PathBuf::from("STDIN"), input)]);
+    }
+
+    let path = call.cwd.join(name);
+    let recursive = args.is("recursive", false)?;
+    let files = list_manifests(&path, recursive).await.map_err(|_| missing_path(name))?;
+
+    let mut contents = Vec::new();
+    for file in files {
+        let bytes = fs::read(&file).await.map_err(|_| missing_path(name))?;
+        contents.push((file, bytes));
+    }
+    Ok(contents)
+}
+
+fn missing_path(name: &str) -> Halt {
     Halt::error(format!("the path \"{name}\" does not exist"))
 }
 
-/// A file itself, or the manifests in a folder, by name.
-async fn listed(path: &Path, recursive: bool) -> std::io::Result<Vec<PathBuf>> {
+/// Returns the manifests in a folder, sorted by path. If `path` is a file, returns only that.
+async fn list_manifests(path: &Path, recursive: bool) -> std::io::Result<Vec<PathBuf>> {
     if !fs::metadata(path).await?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let (mut files, mut folders) = (Vec::new(), vec![path.to_owned()]);
+
+    let mut files = Vec::new();
+    let mut folders = vec![path.to_owned()];
     while let Some(folder) = folders.pop() {
         let mut entries = fs::read_dir(&folder).await?;
         while let Some(entry) = entries.next_entry().await? {
             let path = entry.path();
             if entry.file_type().await?.is_dir() {
-                folders.extend(recursive.then_some(path));
-            } else if path
-                .extension()
-                .is_some_and(|end| ["yaml", "yml", "json"].iter().any(|known| end == *known))
-            {
+                if recursive {
+                    folders.push(path);
+                }
+            } else if has_manifest_extension(&path) {
                 files.push(path);
             }
         }
     }
+
     files.sort();
     Ok(files)
 }
 
-fn said(error: ManifestError) -> Halt {
-    let here = matches!(error, ManifestError::NoKustomize { .. });
-    let words = format!("{:#}", anyhow::Error::from(error));
-    if here { Halt::Here(words) } else { Halt::error(words) }
+fn has_manifest_extension(path: &Path) -> bool {
+    let Some(extension) = path.extension() else { return false };
+    MANIFEST_EXTENSIONS.iter().any(|candidate| extension == *candidate)
+}
+
+/// Converts an error from loading manifests. A missing Kustomize is not the runbook's fault.
+fn load_error(error: ManifestError) -> Halt {
+    let lacks_kustomize = matches!(error, ManifestError::NoKustomize { .. });
+    let message = format!("{:#}", anyhow::Error::from(error));
+    if lacks_kustomize { Halt::Here(message) } else { Halt::error(message) }
 }

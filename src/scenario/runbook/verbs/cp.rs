@@ -1,83 +1,100 @@
-//! `kubectl cp`: files through `cat`, folders through `tar` on both sides.
+//! `kubectl cp`. It copies a file with `cat` in the container, and a folder with `tar` on both
+//! sides. `docker cp` uses the same functions.
 
 use super::{Call, Halt, Tag, exec::ended, flags::Args, pods};
 use crate::targets::{ContainerRef, ExecOutput};
 use std::{
-    fs::Permissions, io::ErrorKind, os::unix::fs::PermissionsExt, path::Path, process::Stdio,
+    fs::{Metadata, Permissions},
+    io::{self, ErrorKind},
+    os::unix::fs::PermissionsExt,
+    path::Path,
+    process::Stdio,
 };
 use tokio::{fs, io::AsyncWriteExt, process::Command};
 
-/// `[NAMESPACE/]POD:PATH`.
+/// An argument of the form `[NAMESPACE/]POD:PATH`.
 #[derive(Debug, PartialEq, Eq)]
-struct Remote<'a> {
+struct PodPath<'a> {
     namespace: Option<&'a str>,
     pod: &'a str,
     path: &'a str,
 }
 
-/// A word that names a pod's file; one that begins like a path is local though it has a colon.
-fn remote(word: &str) -> Result<Option<Remote<'_>>, Halt> {
-    let Some((pod, path)) = word.split_once(':') else { return Ok(None) };
-    if word.starts_with(['/', '.']) {
+/// Parses an argument that names a path in a pod. Returns `None` for a local path: one that has no
+/// colon, or that starts with `/` or `.`.
+fn parse_pod_path(argument: &str) -> Result<Option<PodPath<'_>>, Halt> {
+    let Some((qualified_pod, path)) = argument.split_once(':') else { return Ok(None) };
+    if argument.starts_with(['/', '.']) {
         return Ok(None);
     }
-    let (namespace, pod) =
-        pod.split_once('/').map_or((None, pod), |(namespace, pod)| (Some(namespace), pod));
-    match pod.is_empty() || pod.contains('/') || path.is_empty() || namespace == Some("") {
-        true => Err(Halt::error(format!("{word} is no [[namespace/]pod:]file/path"))),
-        false => Ok(Some(Remote { namespace, pod, path })),
+
+    let (namespace, pod) = match qualified_pod.split_once('/') {
+        Some((namespace, pod)) => (Some(namespace), pod),
+        None => (None, qualified_pod),
+    };
+    let has_empty_part = namespace == Some("") || pod.is_empty() || path.is_empty();
+    if has_empty_part || pod.contains('/') {
+        return Err(Halt::error(format!("{argument} is no [[namespace/]pod:]file/path")));
     }
+    Ok(Some(PodPath { namespace, pod, path }))
 }
 
-/// Copies a file or a folder between here and a container.
+/// Copies a file or a folder between this machine and a container.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     let [from, to] = args.words.as_slice() else {
         return Err(Halt::error("source and destination are required"));
     };
-    match (remote(from)?, remote(to)?) {
+
+    match (parse_pod_path(from)?, parse_pod_path(to)?) {
         (Some(_), Some(_)) => {
             Err(Halt::error("one of src or dest must be a local file specification"))
         }
         (None, None) => Err(Halt::error("one of src or dest must be a remote file specification")),
-        (Some(from), None) => {
-            let container = container(call, &args, &from).await?;
-            down(call, &container, from.path, &call.cwd.join(to)).await
+        (Some(source), None) => {
+            let container = find_container(call, &args, &source).await?;
+            down(call, &container, source.path, &call.cwd.join(to)).await
         }
-        (None, Some(to)) => {
+        (None, Some(destination)) => {
             let local = call.cwd.join(from);
-            let kind = fs::metadata(&local)
+            let metadata = fs::metadata(&local)
                 .await
                 .map_err(|_| Halt::error(format!("{from} doesn't exist in local filesystem")))?;
-            let container = container(call, &args, &to).await?;
-            up(call, &container, &local, &kind, to.path).await
+            let container = find_container(call, &args, &destination).await?;
+            up(call, &container, &local, &metadata, destination.path).await
         }
     }
 }
 
-async fn container(call: &Call, args: &Args, remote: &Remote<'_>) -> Result<ContainerRef, Halt> {
+async fn find_container(
+    call: &Call,
+    args: &Args,
+    remote: &PodPath<'_>,
+) -> Result<ContainerRef, Halt> {
     let namespace = remote.namespace.unwrap_or(args.namespace());
     let pod = pods::pod(call, namespace, remote.pod).await?;
     pods::container(call, &pod, args.one("container"), namespace).await
 }
 
-/// Runs a shell line in the container, with `$1` and `$2`.
+/// Runs a shell script in the container. The two arguments become `$1` and `$2`.
 pub(super) async fn shell(
     call: &Call,
     container: &ContainerRef,
-    line: &str,
-    [one, two]: [&str; 2],
+    script: &str,
+    [first, second]: [&str; 2],
     stdin: &[u8],
 ) -> Result<ExecOutput, Halt> {
-    Ok(call.target.exec(container, &["sh", "-c", line, "sh", one, two], stdin).await?)
+    Ok(call.target.exec(container, &["sh", "-c", script, "sh", first, second], stdin).await?)
 }
 
-/// Says a failed command's words and ends as it ended.
-async fn succeeded(call: &Call, output: ExecOutput) -> Result<Vec<u8>, Halt> {
+/// Forwards a command's standard error to the caller, and returns its standard output. Fails with
+/// the command's exit code if that is not 0.
+async fn checked_stdout(call: &Call, output: ExecOutput) -> Result<Vec<u8>, Halt> {
     call.say(Tag::Err, output.stderr).await?;
     ended(output.code)?;
     Ok(output.stdout)
 }
 
+/// Copies the file or folder at `path` in the container to `local`.
 pub(super) async fn down(
     call: &Call,
     container: &ContainerRef,
@@ -85,118 +102,130 @@ pub(super) async fn down(
     local: &Path,
 ) -> Result<(), Halt> {
     let is_folder = shell(call, container, "test -d \"$1\"", [path, ""], b"").await?.code == 0;
+
     if is_folder {
-        let archive = succeeded(
-            call,
-            shell(call, container, "cd \"$1\" && tar cf - .", [path, ""], b"").await?,
-        )
-        .await?;
-        return unpack(call, &archive, local).await;
+        let output = shell(call, container, "cd \"$1\" && tar cf - .", [path, ""], b"").await?;
+        let archive = checked_stdout(call, output).await?;
+        unpack(call, &archive, local).await
+    } else {
+        let output = shell(call, container, "cat -- \"$1\"", [path, ""], b"").await?;
+        let content = checked_stdout(call, output).await?;
+        write_file(local, &content, call.umask).await.map_err(|error| open_error(local, &error))
     }
-    let bytes =
-        succeeded(call, shell(call, container, "cat -- \"$1\"", [path, ""], b"").await?).await?;
-    let failed = |error: std::io::Error| Halt::error(format!("open {}: {error}", local.display()));
-    if let Some(folder) = local.parent() {
-        fs::create_dir_all(folder).await.map_err(failed)?;
+}
+
+/// Writes a file and creates its parent folders. A new file gets its mode from the caller's
+/// `umask`, not from ours.
+async fn write_file(path: &Path, content: &[u8], umask: u32) -> io::Result<()> {
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder).await?;
     }
-    // The caller's umask counts, not ours: a backup made under `umask 077` must be nobody else's
-    // from its first byte on.
-    let mode = 0o666 & !call.umask;
-    let exists = fs::try_exists(local).await.map_err(failed)?;
+
+    // Create the file for its owner only, and widen the mode afterwards. A backup made under
+    // `umask 077` must be private from its first byte on.
+    let mode = 0o666 & !umask;
+    let existed = fs::try_exists(path).await?;
     let mut file = fs::OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(mode & 0o600)
-        .open(local)
-        .await
-        .map_err(failed)?;
-    if !exists {
-        file.set_permissions(Permissions::from_mode(mode)).await.map_err(failed)?;
+        .open(path)
+        .await?;
+    if !existed {
+        file.set_permissions(Permissions::from_mode(mode)).await?;
     }
-    file.write_all(&bytes).await.map_err(failed)?;
-    file.flush().await.map_err(failed)
+
+    file.write_all(content).await?;
+    file.flush().await
 }
 
+/// Copies the file or folder `local`, which has this `metadata`, to `path` in the container.
 pub(super) async fn up(
     call: &Call,
     container: &ContainerRef,
     local: &Path,
-    kind: &std::fs::Metadata,
+    metadata: &Metadata,
     path: &str,
 ) -> Result<(), Halt> {
+    // If the destination `$1` is a folder, the source goes inside it, under its own name `$2`.
     let name = last_part(&local.to_string_lossy()).to_owned();
-    // A destination that is a folder gets the source inside of it, under its own name.
-    let inside = "if [ -d \"$1\" ]; then set -- \"${1%/}/$2\"; fi; ";
-    if kind.is_dir() {
+    let resolve_destination = "if [ -d \"$1\" ]; then set -- \"${1%/}/$2\"; fi; ";
+
+    let output = if metadata.is_dir() {
         let archive = pack(local).await?;
-        let line = format!("{inside}mkdir -p \"$1\" && tar xmf - -C \"$1\"");
-        return succeeded(call, shell(call, container, &line, [path, &name], &archive).await?)
-            .await
-            .map(drop);
-    }
-    let bytes = fs::read(local)
-        .await
-        .map_err(|error| Halt::error(format!("open {}: {error}", local.display())))?;
-    let line =
-        format!("{inside}cat > \"$1\" && chmod {:o} \"$1\"", kind.permissions().mode() & 0o777);
-    succeeded(call, shell(call, container, &line, [path, &name], &bytes).await?).await.map(drop)
+        let script = format!("{resolve_destination}mkdir -p \"$1\" && tar xmf - -C \"$1\"");
+        shell(call, container, &script, [path, &name], &archive).await?
+    } else {
+        let content = fs::read(local).await.map_err(|error| open_error(local, &error))?;
+        let mode = metadata.permissions().mode() & 0o777;
+        let script = format!("{resolve_destination}cat > \"$1\" && chmod {mode:o} \"$1\"");
+        shell(call, container, &script, [path, &name], &content).await?
+    };
+
+    checked_stdout(call, output).await?;
+    Ok(())
 }
 
-/// The name that a source gets in a folder. For `data/.` it is `.`, so that the content is copied.
+/// Returns the name that a source gets inside a destination folder. For `data/.` the name is `.`,
+/// so that the folder's content is copied.
 pub(super) fn last_part(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().filter(|part| *part != "..").unwrap_or(".")
 }
 
+/// Returns a tar archive of a local folder's content.
 async fn pack(folder: &Path) -> Result<Vec<u8>, Halt> {
-    let output = Command::new("tar")
-        .arg("cf")
-        .arg("-")
-        .arg("-C")
-        .arg(folder)
-        .arg(".")
-        .kill_on_drop(true)
-        .output()
-        .await;
-    let output = output.map_err(|error| no_tar(&error))?;
-    match output.status.success() {
-        true => Ok(output.stdout),
-        false => Err(Halt::error(String::from_utf8_lossy(&output.stderr).trim())),
+    let mut command = Command::new("tar");
+    command.args(["cf", "-", "-C"]).arg(folder).arg(".").kill_on_drop(true);
+
+    let output = command.output().await.map_err(|error| cannot_run_tar(&error))?;
+    if !output.status.success() {
+        return Err(Halt::error(String::from_utf8_lossy(&output.stderr).trim()));
     }
+    Ok(output.stdout)
 }
 
+/// Extracts a tar archive into a local folder, under the caller's umask.
 async fn unpack(call: &Call, archive: &[u8], folder: &Path) -> Result<(), Halt> {
-    let failed = |error: std::io::Error| Halt::error(format!("open {}: {error}", folder.display()));
-    fs::create_dir_all(folder).await.map_err(failed)?;
-    let umask = format!(
+    let folder_error = |error: io::Error| open_error(folder, &error);
+    fs::create_dir_all(folder).await.map_err(folder_error)?;
+
+    let script = format!(
         "umask {:03o} && exec tar xmf - -C \"$1\" --no-same-owner --no-same-permissions",
         call.umask
     );
-    let mut tar = Command::new("sh");
-    tar.arg("-c")
-        .arg(umask)
+    let mut command = Command::new("sh");
+    command
+        .arg("-c")
+        .arg(script)
         .arg("sh")
         .arg(folder)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .kill_on_drop(true);
-    let mut tar = tar.spawn().map_err(|error| no_tar(&error))?;
+    let mut tar = command.spawn().map_err(|error| cannot_run_tar(&error))?;
+
     if let Some(mut stdin) = tar.stdin.take() {
         match stdin.write_all(archive).await {
-            // It ended early and says why on standard error.
+            // Tar exited early. Its standard error has the reason, which is reported below.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
-            written => written.map_err(failed)?,
+            written => written.map_err(folder_error)?,
         }
     }
-    let output = tar.wait_with_output().await.map_err(failed)?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(Halt::error(String::from_utf8_lossy(&output.stderr).trim())),
+
+    let output = tar.wait_with_output().await.map_err(folder_error)?;
+    if !output.status.success() {
+        return Err(Halt::error(String::from_utf8_lossy(&output.stderr).trim()));
     }
+    Ok(())
 }
 
-fn no_tar(error: &std::io::Error) -> Halt {
+fn open_error(path: &Path, error: &io::Error) -> Halt {
+    Halt::error(format!("open {}: {error}", path.display()))
+}
+
+fn cannot_run_tar(error: &io::Error) -> Halt {
     Halt::error(format!("folders are copied by tar, which cannot be run here: {error}"))
 }
 
@@ -206,14 +235,14 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case("mcp/redis-0:/data/dump.rdb", Some(Remote { namespace: Some("mcp"), pod: "redis-0", path: "/data/dump.rdb" }))]
-    #[case("redis-0:dump.rdb", Some(Remote { namespace: None, pod: "redis-0", path: "dump.rdb" }))]
+    #[case("mcp/redis-0:/data/dump.rdb", Some(PodPath { namespace: Some("mcp"), pod: "redis-0", path: "/data/dump.rdb" }))]
+    #[case("redis-0:dump.rdb", Some(PodPath { namespace: None, pod: "redis-0", path: "dump.rdb" }))]
     #[case("./backup.rdb", None)]
     #[case("./a:b", None)]
     #[case("/tmp/a:b", None)]
     #[case("backup.rdb", None)]
-    fn a_word_with_a_colon_is_in_a_pod(#[case] word: &str, #[case] expected: Option<Remote<'_>>) {
-        assert_eq!(remote(word).expect("it can be read"), expected);
+    fn a_word_with_a_colon_is_in_a_pod(#[case] word: &str, #[case] expected: Option<PodPath<'_>>) {
+        assert_eq!(parse_pod_path(word).expect("it can be read"), expected);
     }
 
     #[rstest]
@@ -221,6 +250,6 @@ mod tests {
     #[case("redis-0:")]
     #[case(":/data")]
     fn nonsense_is_refused(#[case] word: &str) {
-        assert!(remote(word).is_err());
+        assert!(parse_pod_path(word).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! `kubectl delete`: by name, selector or file; waits until the objects are gone.
+//! `kubectl delete`: deletes objects by name, selector or file, and waits until they are gone.
 
 use super::{
     Call, Halt,
@@ -11,13 +11,17 @@ use super::{
 };
 use std::time::Duration;
 
-/// Deletes objects.
+/// Deletes the objects that exist. Fails afterwards if some of the named objects did not.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let (found, missing) = meant(call, &args).await?;
+    let (existing, mut not_found) = find_objects(call, &args).await?;
     let force = args.is("force", false)?;
-    let grace = grace(&args, force)?;
-    let missing = if args.is("ignore-not-found", false)? { Vec::new() } else { missing };
-    if found.is_empty() && missing.is_empty() && !matches!(args.words.len(), 2..) {
+    let grace = grace_period(&args, force)?;
+    if args.is("ignore-not-found", false)? {
+        not_found.clear();
+    }
+
+    let has_kind_and_name = args.words.len() >= 2;
+    if existing.is_empty() && not_found.is_empty() && !has_kind_and_name {
         call.line("No resources found").await?;
     }
     if force {
@@ -27,70 +31,81 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         )
         .await?;
     }
-    for found in &found {
-        call.target.delete(&found.key(), grace).await?;
-        let line = match (args.one("output"), force) {
-            (Some(_), _) => found.label(),
-            (None, true) => {
-                format!("{} \"{}\" force deleted", found.resource.singular(), name(&found.object))
-            }
-            (None, false) => {
-                format!("{} \"{}\" deleted", found.resource.singular(), name(&found.object))
-            }
+
+    for live in &existing {
+        call.target.delete(&live.key(), grace).await?;
+        let line = if args.one("output").is_some() {
+            live.label()
+        } else if force {
+            format!("{} \"{}\" force deleted", live.resource.singular(), name(&live.object))
+        } else {
+            format!("{} \"{}\" deleted", live.resource.singular(), name(&live.object))
         };
         call.line(line).await?;
     }
+
     if args.is("wait", true)? {
-        let limit = args.time("timeout")?.filter(|limit| !limit.is_zero()).unwrap_or(A_WEEK);
-        for found in &found {
-            gone(call, found, limit).await?;
+        let timeout = args.time("timeout")?.filter(|timeout| !timeout.is_zero()).unwrap_or(A_WEEK);
+        for live in &existing {
+            gone(call, live, timeout).await?;
         }
     }
-    for halt in &missing {
-        call.warn(halt.to_string()).await?;
+
+    for error in &not_found {
+        call.warn(error.to_string()).await?;
     }
-    if missing.is_empty() { Ok(()) } else { Err(Halt::Silent(1)) }
+    if not_found.is_empty() { Ok(()) } else { Err(Halt::Silent(1)) }
 }
 
-async fn meant(call: &mut Call, args: &Args) -> Result<(Vec<Found>, Vec<Halt>), Halt> {
-    if args.one("filename").is_some() || args.one("kustomize").is_some() {
-        let (mut found, mut missing) = (Vec::new(), Vec::new());
-        for object in apply::objects(call, args).await? {
-            let (resource, key) = apply::known(&object)?;
-            match call.target.get(&key).await? {
-                Some(object) => found.push(Found { resource, object }),
-                None => missing.push(Halt::not_found(&resource.plural(), &key.name)),
-            }
+/// Returns the live objects that the arguments name, and an error for each that does not exist.
+async fn find_objects(call: &mut Call, args: &Args) -> Result<(Vec<Found>, Vec<Halt>), Halt> {
+    let names_manifests = args.one("filename").is_some() || args.one("kustomize").is_some();
+    if !names_manifests {
+        // A whole kind is deleted only with a selector or `--all`.
+        select::narrowed(args)?;
+        return select::all(call, args, &args.words).await;
+    }
+
+    let mut existing = Vec::new();
+    let mut not_found = Vec::new();
+    for manifest in apply::objects(call, args).await? {
+        let (resource, key) = apply::known(&manifest)?;
+        match call.target.get(&key).await? {
+            Some(object) => existing.push(Found { resource, object }),
+            None => not_found.push(Halt::not_found(&resource.plural(), &key.name)),
         }
-        return Ok((found, missing));
     }
-    select::narrowed(args)?;
-    select::all(call, args, &args.words).await
+    Ok((existing, not_found))
 }
 
-fn grace(args: &Args, force: bool) -> Result<Option<Duration>, Halt> {
+/// Returns the grace period that the flags ask for. `None` means the object's own.
+fn grace_period(args: &Args, force: bool) -> Result<Option<Duration>, Halt> {
     if args.is("now", false)? {
         return Ok(Some(Duration::from_secs(1)));
     }
+
+    // A negative value counts as not given.
     let seconds = args.number("grace-period")?.and_then(|seconds| u64::try_from(seconds).ok());
-    match (seconds, force) {
-        (Some(0), false) => Err(Halt::error(
+    match seconds {
+        Some(0) if !force => Err(Halt::error(
             "--grace-period=0 needs --force, or the pod may run on unseen; --grace-period=1 needs \
              none",
         )),
-        (Some(seconds), _) => Ok(Some(Duration::from_secs(seconds))),
-        (None, true) => Ok(Some(Duration::ZERO)),
-        (None, false) => Ok(None),
+        Some(seconds) => Ok(Some(Duration::from_secs(seconds))),
+        None if force => Ok(Some(Duration::ZERO)),
+        None => Ok(None),
     }
 }
 
-/// Waits until the object is gone; another under its name is not it.
-pub(super) async fn gone(call: &Call, found: &Found, limit: Duration) -> Result<(), Halt> {
-    let key = found.key();
-    match reached(call, &Goal::Deleted, &key, text(&found.object, "/metadata/uid"), limit).await {
+/// Waits until the object is gone. A new object with the same name does not count, because it has
+/// another UID.
+pub(super) async fn gone(call: &Call, deleted: &Found, timeout: Duration) -> Result<(), Halt> {
+    let key = deleted.key();
+    let uid = text(&deleted.object, "/metadata/uid");
+    match reached(call, &Goal::Deleted, &key, uid, timeout).await {
         Err(Halt::TimedOut(_)) => Err(Halt::error(format!(
             "timed out waiting for the condition on {}/{}",
-            found.resource.plural, key.name
+            deleted.resource.plural, key.name
         ))),
         other => other,
     }

@@ -1,5 +1,5 @@
-//! `kubectl describe`: pods and claims in the usual sections, everything else as a dump of its
-//! fields; events below.
+//! `kubectl describe`. Pods and PersistentVolumeClaims get their usual sections, and any other
+//! object gets a dump of its fields. The object's events follow.
 
 use super::{
     Call, Halt,
@@ -14,210 +14,208 @@ use super::{
 use serde_json::Value;
 use std::fmt::Write;
 
-/// Describes objects.
+/// The column at which the values start.
+const VALUE_COLUMN: usize = 18;
+
+/// Prints a description of each selected object.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let found = select::present(call, &args, &args.words).await?;
-    if found.is_empty() {
+    let selected = select::present(call, &args, &args.words).await?;
+    if selected.is_empty() {
         return call.warn(format!("No resources found in {} namespace.", args.namespace())).await;
     }
-    let mut texts = Vec::new();
-    for found in &found {
-        let mut text = match found.resource.kind {
-            "Pod" => pod(&found.object),
-            "PersistentVolumeClaim" => claim(
-                &found.object,
-                &call.target.list("Pod", Some(namespace(&found.object))).await?,
-            ),
-            _ => anything(&found.object),
+
+    let mut descriptions = Vec::new();
+    for live in &selected {
+        let mut description = match live.resource.kind {
+            "Pod" => describe_pod(&live.object),
+            "PersistentVolumeClaim" => {
+                let pods = call.target.list("Pod", Some(namespace(&live.object))).await?;
+                describe_claim(&live.object, &pods)
+            }
+            _ => describe_other(&live.object),
         };
         if args.is("show-events", true)? {
-            text.push_str(&events(call, found).await?);
+            description.push_str(&describe_events(call, live).await?);
         }
-        texts.push(text);
+        descriptions.push(description);
     }
-    call.out(texts.join("\n\n")).await
+    call.out(descriptions.join("\n\n")).await
 }
 
-/// A text of lines `Key:   value`, nested by two blanks.
+/// Builds a text of `Key:   value` lines. Each level of nesting is indented by two more spaces.
 #[derive(Default)]
-struct Dump(String);
+struct DescribeWriter {
+    text: String,
+}
 
-impl Dump {
-    fn line(&mut self, depth: usize, key: &str, value: &str) {
-        let (indent, key) = (" ".repeat(depth), format!("{key}:"));
-        let width = 18_usize.saturating_sub(depth);
-        let line = format!("{indent}{key:width$}{value}");
-        // A string takes everything.
-        let _written = writeln!(self.0, "{}", line.trim_end());
+impl DescribeWriter {
+    /// Writes `Key:   value` after `indent` spaces.
+    fn field(&mut self, indent: usize, key: &str, value: &str) {
+        let spaces = " ".repeat(indent);
+        let key = format!("{key}:");
+        let width = VALUE_COLUMN.saturating_sub(indent);
+        let line = format!("{spaces}{key:width$}{value}");
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(self.text, "{}", line.trim_end());
     }
 
-    fn item(&mut self, depth: usize, text: &str) {
-        let _written = writeln!(self.0, "{}{text}", " ".repeat(depth));
+    /// Writes a line without a key after `indent` spaces.
+    fn line(&mut self, indent: usize, text: &str) {
+        let _ = writeln!(self.text, "{}{text}", " ".repeat(indent));
     }
 
-    fn head(&mut self, object: &Value) {
-        self.line(0, "Name", name(object));
+    /// Writes the heading of a list, with `<none>` if the list has no items.
+    fn list_heading(&mut self, indent: usize, key: &str, items: &[Value]) {
+        self.field(indent, key, if items.is_empty() { "<none>" } else { "" });
+    }
+
+    fn name_and_namespace(&mut self, object: &Value) {
+        self.field(0, "Name", name(object));
         if !namespace(object).is_empty() {
-            self.line(0, "Namespace", namespace(object));
+            self.field(0, "Namespace", namespace(object));
         }
     }
 
-    fn marks(&mut self, object: &Value) {
-        for (key, pointer, sign) in
-            [("Labels", "/metadata/labels", "="), ("Annotations", "/metadata/annotations", ": ")]
-        {
-            let pairs: Vec<_> = texts(object, pointer)
-                .into_iter()
-                .map(|(key, value)| format!("{key}{sign}{value}"))
-                .collect();
-            self.line(0, key, or_none(&pairs.join(&format!("\n{}", " ".repeat(18)))));
-        }
+    fn labels_and_annotations(&mut self, object: &Value) {
+        self.field(0, "Labels", &one_entry_per_line(object, "/metadata/labels", "="));
+        self.field(0, "Annotations", &one_entry_per_line(object, "/metadata/annotations", ": "));
     }
 }
 
-fn pod(pod: &Value) -> String {
-    let mut dump = Dump::default();
-    dump.head(pod);
-    dump.line(0, "Service Account", or_none(text(pod, "/spec/serviceAccountName")));
-    dump.line(0, "Node", or_none(text(pod, "/spec/nodeName")));
-    dump.line(0, "Start Time", text(pod, "/status/startTime"));
-    dump.marks(pod);
-    dump.line(0, "Status", &pods::status_word(pod));
-    dump.line(0, "IP", text(pod, "/status/podIP"));
+/// Formats the map at `pointer` with its entries below each other, in the column of the values.
+fn one_entry_per_line(object: &Value, pointer: &str, separator: &str) -> String {
+    let entries: Vec<_> = texts(object, pointer)
+        .into_iter()
+        .map(|(key, value)| format!("{key}{separator}{value}"))
+        .collect();
+    let line_break = format!("\n{}", " ".repeat(VALUE_COLUMN));
+    or_none(&entries.join(&line_break)).to_owned()
+}
+
+fn describe_pod(pod: &Value) -> String {
+    let mut out = DescribeWriter::default();
+    out.name_and_namespace(pod);
+    out.field(0, "Service Account", or_none(text(pod, "/spec/serviceAccountName")));
+    out.field(0, "Node", or_none(text(pod, "/spec/nodeName")));
+    out.field(0, "Start Time", text(pod, "/status/startTime"));
+    out.labels_and_annotations(pod);
+    out.field(0, "Status", &pods::status_word(pod));
+    out.field(0, "IP", text(pod, "/status/podIP"));
     if let Some(owner) = list(pod, "/metadata/ownerReferences").first() {
-        dump.line(
-            0,
-            "Controlled By",
-            &format!("{}/{}", text(owner, "/kind"), text(owner, "/name")),
-        );
+        let controller = format!("{}/{}", text(owner, "/kind"), text(owner, "/name"));
+        out.field(0, "Controlled By", &controller);
     }
-    for (title, spec, status) in [
-        ("Init Containers", "/spec/initContainers", "/status/initContainerStatuses"),
-        ("Containers", "/spec/containers", "/status/containerStatuses"),
-    ] {
-        if !list(pod, spec).is_empty() {
-            dump.line(0, title, "");
-        }
-        for one in list(pod, spec) {
-            let own =
-                list(pod, status).iter().find(|status| text(status, "/name") == text(one, "/name"));
-            container(&mut dump, one, own.unwrap_or(&Value::Null));
-        }
-    }
-    dump.line(0, "Conditions", "");
-    dump.line(2, "Type", "Status");
+
+    let init_statuses = list(pod, "/status/initContainerStatuses");
+    write_containers(&mut out, "Init Containers", list(pod, "/spec/initContainers"), init_statuses);
+    let statuses = list(pod, "/status/containerStatuses");
+    write_containers(&mut out, "Containers", list(pod, "/spec/containers"), statuses);
+
+    out.field(0, "Conditions", "");
+    out.field(2, "Type", "Status");
     for condition in list(pod, "/status/conditions") {
-        dump.item(2, &format!("{:16}{}", text(condition, "/type"), text(condition, "/status")));
+        out.line(2, &format!("{:16}{}", text(condition, "/type"), text(condition, "/status")));
     }
-    dump.line(0, "Volumes", if list(pod, "/spec/volumes").is_empty() { "<none>" } else { "" });
-    for volume in list(pod, "/spec/volumes") {
-        dump.line(2, text(volume, "/name"), "");
-        for (kind, source) in
-            volume.as_object().into_iter().flatten().filter(|(key, _)| *key != "name")
-        {
-            let type_of = match kind.as_str() {
-                "persistentVolumeClaim" => {
-                    "PersistentVolumeClaim (a reference to a PersistentVolumeClaim in the same \
-                     namespace)"
-                }
-                "emptyDir" => "EmptyDir (a temporary directory that shares a pod's lifetime)",
-                "configMap" => "ConfigMap (a volume populated by a ConfigMap)",
-                "secret" => "Secret (a volume populated by a Secret)",
-                other => other,
-            };
-            dump.line(4, "Type", type_of);
-            for (pointer, key) in [
-                ("/claimName", "ClaimName"),
-                ("/secretName", "SecretName"),
-                ("/name", "Name"),
-                ("/medium", "Medium"),
-            ] {
-                if source.pointer(pointer).is_some() {
-                    dump.line(4, key, text(source, pointer));
-                }
+
+    let volumes = list(pod, "/spec/volumes");
+    out.list_heading(0, "Volumes", volumes);
+    for volume in volumes {
+        write_volume(&mut out, volume);
+    }
+
+    out.field(0, "QoS Class", text(pod, "/status/qosClass"));
+    out.text
+}
+
+fn write_volume(out: &mut DescribeWriter, volume: &Value) {
+    out.field(2, text(volume, "/name"), "");
+
+    // Besides `name`, a volume has one field, whose key is the volume's type.
+    let Some(fields) = volume.as_object() else { return };
+    for (volume_type, source) in fields.iter().filter(|(key, _)| *key != "name") {
+        out.field(4, "Type", explain_volume_type(volume_type));
+        for (key, pointer) in [
+            ("ClaimName", "/claimName"),
+            ("SecretName", "/secretName"),
+            ("Name", "/name"),
+            ("Medium", "/medium"),
+        ] {
+            if source.pointer(pointer).is_some() {
+                out.field(4, key, text(source, pointer));
             }
         }
     }
-    dump.line(0, "QoS Class", text(pod, "/status/qosClass"));
-    dump.0
 }
 
-fn container(dump: &mut Dump, spec: &Value, status: &Value) {
-    dump.line(2, text(spec, "/name"), "");
-    dump.line(4, "Container ID", text(status, "/containerID"));
-    dump.line(4, "Image", text(spec, "/image"));
+fn explain_volume_type(volume_type: &str) -> &str {
+    match volume_type {
+        "persistentVolumeClaim" => {
+            "PersistentVolumeClaim (a reference to a PersistentVolumeClaim in the same namespace)"
+        }
+        "emptyDir" => "EmptyDir (a temporary directory that shares a pod's lifetime)",
+        "configMap" => "ConfigMap (a volume populated by a ConfigMap)",
+        "secret" => "Secret (a volume populated by a Secret)",
+        other => other,
+    }
+}
+
+/// Writes a section with these containers, or nothing if there are none.
+fn write_containers(out: &mut DescribeWriter, title: &str, specs: &[Value], statuses: &[Value]) {
+    if !specs.is_empty() {
+        out.field(0, title, "");
+    }
+    for spec in specs {
+        let status = statuses.iter().find(|status| text(status, "/name") == text(spec, "/name"));
+        write_container(out, spec, status.unwrap_or(&Value::Null));
+    }
+}
+
+fn write_container(out: &mut DescribeWriter, spec: &Value, status: &Value) {
+    out.field(2, text(spec, "/name"), "");
+    out.field(4, "Container ID", text(status, "/containerID"));
+    out.field(4, "Image", text(spec, "/image"));
     let ports: Vec<_> = list(spec, "/ports")
         .iter()
         .map(|port| format!("{}/TCP", number(port, "/containerPort")))
         .collect();
-    dump.line(4, "Port", or_none(&ports.join(", ")));
-    for (key, pointer) in [("Command", "/command"), ("Args", "/args")] {
-        if !list(spec, pointer).is_empty() {
-            dump.line(4, key, "");
-        }
-        for word in list(spec, pointer).iter().filter_map(Value::as_str) {
-            dump.item(6, word);
-        }
-    }
-    state(dump, "State", &status["state"]);
+    out.field(4, "Port", or_none(&ports.join(", ")));
+    write_command_and_args(out, spec);
+
+    write_state(out, "State", &status["state"]);
     if status["lastState"].as_object().is_some_and(|last| !last.is_empty()) {
-        state(dump, "Last State", &status["lastState"]);
+        write_state(out, "Last State", &status["lastState"]);
     }
-    dump.line(4, "Ready", if status["ready"] == true { "True" } else { "False" });
-    dump.line(4, "Restart Count", &number(status, "/restartCount").to_string());
-    for (key, pointer) in [("Limits", "/resources/limits"), ("Requests", "/resources/requests")] {
-        let amounts = texts(spec, pointer);
-        if !amounts.is_empty() {
-            dump.line(4, key, "");
+    out.field(4, "Ready", if status["ready"] == true { "True" } else { "False" });
+    out.field(4, "Restart Count", &number(status, "/restartCount").to_string());
+
+    write_resources(out, spec);
+    write_probes(out, spec);
+    write_environment(out, list(spec, "/env"));
+    write_mounts(out, list(spec, "/volumeMounts"));
+}
+
+fn write_command_and_args(out: &mut DescribeWriter, spec: &Value) {
+    for (key, pointer) in [("Command", "/command"), ("Args", "/args")] {
+        let words = list(spec, pointer);
+        if !words.is_empty() {
+            out.field(4, key, "");
         }
-        for (resource, amount) in amounts {
-            dump.line(6, &resource, &amount);
+        for word in words.iter().filter_map(Value::as_str) {
+            out.line(6, word);
         }
-    }
-    for (key, pointer) in [
-        ("Liveness", "/livenessProbe"),
-        ("Readiness", "/readinessProbe"),
-        ("Startup", "/startupProbe"),
-    ] {
-        if let Some(probe) = spec.pointer(pointer) {
-            dump.line(4, key, &probe.to_string());
-        }
-    }
-    dump.line(4, "Environment", if list(spec, "/env").is_empty() { "<none>" } else { "" });
-    for variable in list(spec, "/env") {
-        let value = match variable.get("valueFrom") {
-            Some(source) => format!(
-                "<set from {}>",
-                source
-                    .as_object()
-                    .and_then(|source| source.keys().next())
-                    .map_or("", String::as_str)
-            ),
-            None => text(variable, "/value").to_owned(),
-        };
-        dump.line(6, text(variable, "/name"), &value);
-    }
-    dump.line(4, "Mounts", if list(spec, "/volumeMounts").is_empty() { "<none>" } else { "" });
-    for mount in list(spec, "/volumeMounts") {
-        let mode = if mount["readOnly"] == true { "ro" } else { "rw" };
-        let part = Some(text(mount, "/subPath"))
-            .filter(|part| !part.is_empty())
-            .map_or_else(String::new, |part| format!(",path=\"{part}\""));
-        dump.item(
-            6,
-            &format!("{} from {} ({mode}{part})", text(mount, "/mountPath"), text(mount, "/name")),
-        );
     }
 }
 
-fn state(dump: &mut Dump, key: &str, state: &Value) {
-    let known = [("running", "Running"), ("terminated", "Terminated"), ("waiting", "Waiting")];
-    let Some((field, word)) =
-        known.into_iter().find(|(field, _)| state.get(field).is_some_and(|state| !state.is_null()))
-    else {
-        return dump.line(4, key, "Waiting");
+/// Writes a container's state with its details. A container without a state is waiting.
+fn write_state(out: &mut DescribeWriter, key: &str, state: &Value) {
+    let states = [("running", "Running"), ("terminated", "Terminated"), ("waiting", "Waiting")];
+    let current = states.into_iter().find(|(field, _)| !state[*field].is_null());
+    let Some((field, state_name)) = current else {
+        out.field(4, key, "Waiting");
+        return;
     };
-    dump.line(4, key, word);
+    out.field(4, key, state_name);
+
     let details = [
         ("Reason", "reason"),
         ("Message", "message"),
@@ -227,99 +225,166 @@ fn state(dump: &mut Dump, key: &str, state: &Value) {
     ];
     for (title, detail) in details {
         if let Some(value) = state[field].get(detail) {
-            dump.line(6, title, &super::jsonpath::printed(value));
+            out.field(6, title, &super::jsonpath::printed(value));
         }
     }
 }
 
-fn claim(claim: &Value, pods: &[Value]) -> String {
-    let mut dump = Dump::default();
-    dump.head(claim);
-    dump.line(0, "StorageClass", text(claim, "/spec/storageClassName"));
-    dump.line(0, "Status", text(claim, "/status/phase"));
-    dump.line(0, "Volume", text(claim, "/spec/volumeName"));
-    dump.marks(claim);
-    let finalizers: Vec<_> =
-        list(claim, "/metadata/finalizers").iter().filter_map(Value::as_str).collect();
-    dump.line(0, "Finalizers", &format!("[{}]", finalizers.join(" ")));
-    dump.line(0, "Capacity", text(claim, "/status/capacity/storage"));
-    dump.line(0, "Access Modes", &modes(list(claim, "/status/accessModes")));
-    dump.line(
-        0,
-        "VolumeMode",
-        Some(text(claim, "/spec/volumeMode"))
-            .filter(|mode| !mode.is_empty())
-            .unwrap_or("Filesystem"),
-    );
-    let uses = |pod: &&Value| {
-        list(pod, "/spec/volumes")
-            .iter()
-            .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == name(claim))
-    };
-    let users: Vec<_> = pods.iter().filter(uses).map(name).collect();
-    dump.line(0, "Used By", or_none(&users.join(", ")));
-    dump.0
+fn write_resources(out: &mut DescribeWriter, spec: &Value) {
+    for (key, pointer) in [("Limits", "/resources/limits"), ("Requests", "/resources/requests")] {
+        let amounts = texts(spec, pointer);
+        if !amounts.is_empty() {
+            out.field(4, key, "");
+        }
+        for (resource, amount) in amounts {
+            out.field(6, &resource, &amount);
+        }
+    }
 }
 
-fn anything(object: &Value) -> String {
-    let mut dump = Dump::default();
-    dump.head(object);
-    dump.marks(object);
-    let secret = text(object, "/kind") == "Secret";
-    for (key, value) in object.as_object().into_iter().flatten() {
+fn write_probes(out: &mut DescribeWriter, spec: &Value) {
+    for (key, pointer) in [
+        ("Liveness", "/livenessProbe"),
+        ("Readiness", "/readinessProbe"),
+        ("Startup", "/startupProbe"),
+    ] {
+        if let Some(probe) = spec.pointer(pointer) {
+            out.field(4, key, &probe.to_string());
+        }
+    }
+}
+
+fn write_environment(out: &mut DescribeWriter, variables: &[Value]) {
+    out.list_heading(4, "Environment", variables);
+    for variable in variables {
+        let value = match variable.get("valueFrom") {
+            Some(source) => {
+                let source_type = source.as_object().and_then(|fields| fields.keys().next());
+                format!("<set from {}>", source_type.map_or("", String::as_str))
+            }
+            None => text(variable, "/value").to_owned(),
+        };
+        out.field(6, text(variable, "/name"), &value);
+    }
+}
+
+fn write_mounts(out: &mut DescribeWriter, mounts: &[Value]) {
+    out.list_heading(4, "Mounts", mounts);
+    for mount in mounts {
+        let path = text(mount, "/mountPath");
+        let volume = text(mount, "/name");
+        let mode = if mount["readOnly"] == true { "ro" } else { "rw" };
+        let sub_path = match text(mount, "/subPath") {
+            "" => String::new(),
+            sub_path => format!(",path=\"{sub_path}\""),
+        };
+        out.line(6, &format!("{path} from {volume} ({mode}{sub_path})"));
+    }
+}
+
+/// Describes a PersistentVolumeClaim. `pods` are all the pods in its namespace.
+fn describe_claim(claim: &Value, pods: &[Value]) -> String {
+    let finalizers: Vec<_> =
+        list(claim, "/metadata/finalizers").iter().filter_map(Value::as_str).collect();
+    let volume_mode = match text(claim, "/spec/volumeMode") {
+        "" => "Filesystem",
+        mode => mode,
+    };
+    let users: Vec<_> = pods.iter().filter(|pod| uses_claim(pod, name(claim))).map(name).collect();
+
+    let mut out = DescribeWriter::default();
+    out.name_and_namespace(claim);
+    out.field(0, "StorageClass", text(claim, "/spec/storageClassName"));
+    out.field(0, "Status", text(claim, "/status/phase"));
+    out.field(0, "Volume", text(claim, "/spec/volumeName"));
+    out.labels_and_annotations(claim);
+    out.field(0, "Finalizers", &format!("[{}]", finalizers.join(" ")));
+    out.field(0, "Capacity", text(claim, "/status/capacity/storage"));
+    out.field(0, "Access Modes", &modes(list(claim, "/status/accessModes")));
+    out.field(0, "VolumeMode", volume_mode);
+    out.field(0, "Used By", or_none(&users.join(", ")));
+    out.text
+}
+
+fn uses_claim(pod: &Value, claim_name: &str) -> bool {
+    list(pod, "/spec/volumes")
+        .iter()
+        .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim_name)
+}
+
+/// Describes an object of any other kind by printing its top-level fields as YAML.
+fn describe_other(object: &Value) -> String {
+    let mut out = DescribeWriter::default();
+    out.name_and_namespace(object);
+    out.labels_and_annotations(object);
+
+    let Some(fields) = object.as_object() else { return out.text };
+    let is_secret = text(object, "/kind") == "Secret";
+    for (key, value) in fields {
         match key.as_str() {
             "apiVersion" | "kind" | "metadata" => {}
-            // As `kubectl` does: the keys and their sizes, never the values.
-            "data" | "stringData" if secret => dump.line(0, "Data", &pairs_of_sizes(value)),
+            // Like `kubectl`, show a Secret's keys and their sizes, but never the values.
+            "data" | "stringData" if is_secret => out.field(0, "Data", &keys_and_sizes(value)),
             _ => {
-                dump.line(0, key, "");
+                out.field(0, key, "");
                 for line in yaml::written(value).lines() {
-                    dump.item(2, line);
+                    out.line(2, line);
                 }
             }
         }
     }
-    dump.0
+    out.text
 }
 
-fn pairs_of_sizes(data: &Value) -> String {
+fn keys_and_sizes(data: &Value) -> String {
     let sizes = texts(data, "")
         .into_iter()
         .map(|(key, value)| (key, format!("{} bytes in base64", value.len())));
     pairs(&sizes.collect(), ", ")
 }
 
-async fn events(call: &Call, found: &Found) -> Result<String, Halt> {
-    let within = Some(namespace(&found.object)).filter(|namespace| !namespace.is_empty());
-    let mut events = call.target.list("Event", within).await?;
-    events.retain(|event| {
-        let about = &event["involvedObject"];
-        let same = ["", text(&found.object, "/metadata/uid")].contains(&text(about, "/uid"));
-        text(about, "/kind") == found.resource.kind
-            && text(about, "/name") == name(&found.object)
-            && same
-    });
+/// Returns the `Events` section of an object, with the oldest event first.
+async fn describe_events(call: &Call, live: &Found) -> Result<String, Halt> {
+    let in_namespace = match namespace(&live.object) {
+        "" => None,
+        own_namespace => Some(own_namespace),
+    };
+    let mut events = call.target.list("Event", in_namespace).await?;
+    events.retain(|event| is_event_about(event, live));
     if events.is_empty() {
         return Ok(String::from("Events:           <none>\n"));
     }
     events.sort_by_cached_key(|event| text(event, "/lastTimestamp").to_owned());
-    let words = |words: [&str; 5]| words.map(|word| format!("  {word}")).to_vec();
+
     let mut rows = vec![
-        words(["Type", "Reason", "Age", "From", "Message"]),
-        words(["----", "------", "---", "----", "-------"]),
+        indented_row(["Type", "Reason", "Age", "From", "Message"]),
+        indented_row(["----", "------", "---", "----", "-------"]),
     ];
-    rows.extend(events.iter().map(|event| {
-        let from = [text(event, "/source/component"), text(event, "/reportingComponent")]
-            .into_iter()
-            .find(|from| !from.is_empty());
-        let age = age::since(text(event, "/lastTimestamp"));
-        words([
-            text(event, "/type"),
-            text(event, "/reason"),
-            &age,
-            from.unwrap_or_default(),
-            text(event, "/message").trim(),
-        ])
-    }));
+    rows.extend(events.iter().map(event_row));
     Ok(format!("Events:\n{}", aligned(&rows)))
+}
+
+/// Whether the event is about this object. An event without a UID matches by kind and name.
+fn is_event_about(event: &Value, live: &Found) -> bool {
+    let involved = &event["involvedObject"];
+    let uid = text(involved, "/uid");
+
+    let kind_matches = text(involved, "/kind") == live.resource.kind;
+    let name_matches = text(involved, "/name") == name(&live.object);
+    let uid_matches = uid.is_empty() || uid == text(&live.object, "/metadata/uid");
+    kind_matches && name_matches && uid_matches
+}
+
+fn event_row(event: &Value) -> Vec<String> {
+    let source = match text(event, "/source/component") {
+        "" => text(event, "/reportingComponent"),
+        component => component,
+    };
+    let age = age::since(text(event, "/lastTimestamp"));
+    let message = text(event, "/message").trim();
+    indented_row([text(event, "/type"), text(event, "/reason"), &age, source, message])
+}
+
+fn indented_row(cells: [&str; 5]) -> Vec<String> {
+    cells.map(|cell| format!("  {cell}")).to_vec()
 }

@@ -1,43 +1,48 @@
-//! Times as Go writes them: `60s`, `1h30m`, `500ms`.
+//! Parses durations in Go's syntax, which the flags of `kubectl` use: `60s`, `1h30m`, `500ms`.
 
 use crate::base::time;
 use std::time::Duration;
 
-/// What `kubectl` makes of a time below zero, and as long as it waits itself at most.
+/// The longest time that `kubectl` waits. It also uses this in place of a negative duration.
 pub(super) const A_WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Our reader also knows units such as `min`, which `kubectl` refuses.
+/// The units that Go accepts. Our own parser also accepts others, such as `min`, which `kubectl`
+/// refuses.
 const UNITS: [&str; 7] = ["ns", "us", "µs", "ms", "s", "m", "h"];
 
-/// Reads a time; the error says what is wrong in Go's words.
+/// Parses a duration. The error is the message that Go would give.
 pub(super) fn parse(text: &str) -> Result<Duration, String> {
+    let invalid = || format!("invalid duration \"{text}\"");
+
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     if unsigned == "0" {
         return Ok(Duration::ZERO);
     }
-    if unsigned.ends_with(is_of_number) {
+    if unsigned.ends_with(is_digit_or_dot) {
         return Err(format!("missing unit in duration \"{text}\""));
     }
-    let invalid = || format!("invalid duration \"{text}\"");
-    if !unsigned.starts_with(is_of_number) {
+    if !unsigned.starts_with(is_digit_or_dot) {
         return Err(invalid());
     }
+
+    // Go accepts the units in any order, and each number may have a fraction.
     let numbers =
-        unsigned.split(|letter| !is_of_number(letter)).filter(|number| !number.is_empty());
-    let units = unsigned.split(is_of_number).filter(|unit| !unit.is_empty());
+        unsigned.split(|letter| !is_digit_or_dot(letter)).filter(|number| !number.is_empty());
+    let units = unsigned.split(is_digit_or_dot).filter(|unit| !unit.is_empty());
     let mut sum = Duration::ZERO;
-    // Go takes the units in any order, each with a fraction, and `.5s` too.
     for (number, unit) in numbers.zip(units) {
         if !UNITS.contains(&unit) {
             return Err(format!("unknown unit \"{unit}\" in duration \"{text}\""));
         }
-        sum =
-            sum.saturating_add(time::duration(&format!("0{number}{unit}")).map_err(|_| invalid())?);
+        // The leading zero is for numbers such as `.5`, which Go accepts too.
+        let part = time::duration(&format!("0{number}{unit}")).map_err(|_| invalid())?;
+        sum = sum.saturating_add(part);
     }
+
     Ok(if text.starts_with('-') { A_WEEK } else { sum })
 }
 
-fn is_of_number(letter: char) -> bool {
+fn is_digit_or_dot(letter: char) -> bool {
     letter.is_ascii_digit() || letter == '.'
 }
 

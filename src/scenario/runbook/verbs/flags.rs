@@ -1,101 +1,148 @@
-//! Reads arguments as `kubectl` does: flags in any position, `--name=value`, `-nvalue`, `-it`, and
+//! Parses arguments as `kubectl` does: flags in any position, `--name=value`, `-nvalue`, `-it`, and
 //! `--` before a command.
 
 use super::{Halt, duration};
-use std::time::Duration;
+use std::{slice, time::Duration};
 
-/// Flags that every verb has. `name|n` has a short form. A flag with `=` behind it takes a value;
-/// any other stands alone, or has its value behind `=`.
+/// The flags that every verb accepts.
+///
+/// All lists of flags use this notation. `name|n` is a flag with the short form `-n`. A trailing
+/// `=` means that the flag takes a value. Any other flag is a switch, which may be given a value
+/// only as `--name=value`.
 pub(super) const EVERYWHERE: &str =
     "namespace|n= request-timeout= v|v= context= kubeconfig= cluster= server|s= user= token= as=";
 
-/// Those of them that choose another cluster or another caller.
+/// The global flags that select another cluster or user.
 pub(super) const FOREIGN: &[&str] =
     &["context", "kubeconfig", "cluster", "server", "user", "token", "as"];
 
-/// The arguments of a verb.
+/// The parsed arguments of a verb.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Args {
     verb: String,
-    /// What is no flag, in order.
+    /// The arguments that are not flags, in order.
     pub(super) words: Vec<String>,
-    /// What stands behind `--`.
+    /// The arguments after `--`. `None` if there is no `--`.
     pub(super) command: Option<Vec<String>>,
-    /// The verb and its arguments as they came, for those that are handed on.
+    /// The verb and its unparsed arguments, for calls that are passed to the real `kubectl`.
     pub(super) raw: Vec<String>,
-    given: Vec<(&'static str, String)>,
+    /// The long name and the value of each flag that was given, in order.
+    flags: Vec<(&'static str, String)>,
 }
 
-/// Takes the verb out of the words: the first that is no flag.
+/// Returns the verb, which is the first argument that is not a flag, and all other arguments.
 pub(super) fn split_verb(words: &[String]) -> Result<(String, Vec<String>), Halt> {
-    let mut at = 0;
-    while let Some(word) = words.get(at).filter(|word| word.starts_with('-') && word.len() > 1) {
-        let (_, takes_value, rest) =
-            find(word, &[EVERYWHERE]).ok_or_else(|| unknown_flag(word, ""))?;
-        at += if takes_value && rest.is_empty() { 2 } else { 1 };
+    let mut index = 0;
+    while let Some(word) = words.get(index).filter(|word| is_flag(word)) {
+        let flag = find_flag(word, &[EVERYWHERE]).ok_or_else(|| unknown_flag(word, ""))?;
+        let value_is_next_word = flag.takes_value && flag.rest.is_empty();
+        index += if value_is_next_word { 2 } else { 1 };
     }
-    let verb =
-        words.get(at).ok_or_else(|| Halt::error("a verb is missing, such as get or exec"))?;
-    Ok((verb.clone(), [&words[..at], &words[at + 1..]].concat()))
+
+    let Some(verb) = words.get(index) else {
+        return Err(Halt::error("a verb is missing, such as get or exec"));
+    };
+    let other_words = [&words[..index], &words[index + 1..]].concat();
+    Ok((verb.clone(), other_words))
 }
 
-/// The flag that a word begins with: its long name, whether it takes a value, and what stands
-/// behind it in the word.
-fn find<'w>(word: &'w str, flags: &[&'static str]) -> Option<(&'static str, bool, &'w str)> {
-    flags.iter().copied().flat_map(str::split_whitespace).find_map(|flag| {
-        let names = flag.trim_end_matches('=');
-        let (long, short) = names.split_once('|').unwrap_or((names, ""));
-        let rest = match word.strip_prefix("--") {
-            Some(word) => {
-                word.strip_prefix(long).filter(|rest| rest.is_empty() || rest.starts_with('='))
+/// A lone `-` is not a flag: it stands for standard input.
+fn is_flag(word: &str) -> bool {
+    word.starts_with('-') && word != "-"
+}
+
+/// A known flag at the start of an argument.
+struct FlagMatch<'w> {
+    long_name: &'static str,
+    takes_value: bool,
+    /// The part of the argument after the flag's name.
+    rest: &'w str,
+}
+
+/// Returns the first flag in the lists that the argument starts with.
+fn find_flag<'w>(word: &'w str, flag_lists: &[&'static str]) -> Option<FlagMatch<'w>> {
+    let mut definitions = flag_lists.iter().copied().flat_map(str::split_whitespace);
+    definitions.find_map(|definition| match_flag(word, definition))
+}
+
+/// Matches an argument against the definition of one flag, such as `output|o=`.
+fn match_flag<'w>(word: &'w str, definition: &'static str) -> Option<FlagMatch<'w>> {
+    let names = definition.trim_end_matches('=');
+    let (long_name, short_name) = names.split_once('|').unwrap_or((names, ""));
+
+    let rest = match word.strip_prefix("--") {
+        Some(after_dashes) => {
+            let rest = after_dashes.strip_prefix(long_name)?;
+            let is_whole_name = rest.is_empty() || rest.starts_with('=');
+            if !is_whole_name {
+                return None;
             }
-            None => word.strip_prefix('-')?.strip_prefix(short).filter(|_| !short.is_empty()),
-        };
-        rest.map(|rest| (long, names != flag, rest))
-    })
+            rest
+        }
+        None if short_name.is_empty() => return None,
+        None => word.strip_prefix('-')?.strip_prefix(short_name)?,
+    };
+    Some(FlagMatch { long_name, takes_value: definition.ends_with('='), rest })
 }
 
+/// `verb` is empty for a flag that comes before the verb.
 fn unknown_flag(word: &str, verb: &str) -> Halt {
     let flag = word.split_once('=').map_or(word, |(flag, _)| flag);
     let what = if verb.is_empty() { flag.to_owned() } else { format!("{flag} of kubectl {verb}") };
     Halt::NotCarriedOut { what, instead: String::from("leave it out, or do it in a step") }
 }
 
+fn unknown_docker_flag(word: &str, command: &str) -> Halt {
+    Halt::refused(
+        format!("{command} {word}"),
+        "this flag is not supported in a procedure; leave it out",
+    )
+}
+
+/// Where on a command line flags are recognised.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FlagPosition {
+    Anywhere,
+    /// Only before the first argument that is not a flag, as in `docker exec`.
+    Leading,
+}
+
 impl Args {
-    /// Reads the words of a verb that has these flags besides the common ones.
+    /// Parses the arguments of a `kubectl` verb that has these `flags` besides the global ones.
     pub(super) fn parse(verb: &str, words: &[String], flags: &'static str) -> Result<Self, Halt> {
-        Self::of(verb, words, &[flags, EVERYWHERE], false, |flag| unknown_flag(flag, verb))
+        let unknown = |word: &str| unknown_flag(word, verb);
+        Self::parse_with(verb, words, &[flags, EVERYWHERE], FlagPosition::Anywhere, unknown)
     }
 
-    /// Reads the words of a command of Docker. If it `takes_command`, its flags end at the first
-    /// other word.
+    /// Parses the arguments of a Docker command. If it `takes_command`, its flags end at the first
+    /// argument that is not a flag.
     pub(super) fn of_docker(
         command: &str,
         words: &[String],
         flags: &'static str,
         takes_command: bool,
     ) -> Result<Self, Halt> {
-        let unknown = |flag: &str| {
-            Halt::refused(
-                format!("{command} {flag}"),
-                "this flag is not supported in a procedure; leave it out",
-            )
-        };
-        let mut args = Self::of(command, words, &[flags], takes_command, unknown)?;
-        args.words.extend(args.command.take().into_iter().flatten());
+        let position = if takes_command { FlagPosition::Leading } else { FlagPosition::Anywhere };
+        let unknown = |word: &str| unknown_docker_flag(word, command);
+        let mut args = Self::parse_with(command, words, &[flags], position, unknown)?;
+
+        if let Some(after_dashes) = args.command.take() {
+            args.words.extend(after_dashes);
+        }
         Ok(args)
     }
 
-    /// Words among which no flag is looked for.
+    /// Takes all the arguments as positional, even those that look like flags.
     pub(super) fn of_words(words: &[String]) -> Self {
         Self { words: words.to_vec(), ..Self::default() }
     }
 
-    fn of(
+    /// `unknown` builds the error for a flag that is in none of the lists.
+    fn parse_with(
         verb: &str,
         words: &[String],
-        flags: &[&'static str],
-        takes_command: bool,
+        flag_lists: &[&'static str],
+        position: FlagPosition,
         unknown: impl Fn(&str) -> Halt,
     ) -> Result<Self, Halt> {
         let mut args = Self {
@@ -103,45 +150,64 @@ impl Args {
             raw: [&[verb.to_owned()], words].concat(),
             ..Self::default()
         };
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
+
+        let mut remaining = words.iter();
+        while let Some(word) = remaining.next() {
             if word == "--" {
-                args.command = Some(words.cloned().collect());
+                args.command = Some(remaining.cloned().collect());
                 break;
             }
-            if !word.starts_with('-') || word == "-" {
+
+            if is_flag(word) {
+                args.add_flags(word, &mut remaining, flag_lists, &unknown)?;
+            } else {
                 args.words.push(word.clone());
-                if takes_command {
-                    args.words.extend(words.by_ref().cloned());
-                }
-                continue;
-            }
-            let mut word = word.clone();
-            loop {
-                let (flag, takes_value, rest) = find(&word, flags).ok_or_else(|| unknown(&word))?;
-                let missing = || Halt::error(format!("flag needs an argument: {word}"));
-                let value = match rest.strip_prefix('=') {
-                    Some(value) => value,
-                    None if takes_value && rest.is_empty() => {
-                        words.next().map(String::as_str).ok_or_else(missing)?
-                    }
-                    None if takes_value => rest,
-                    None => "true",
-                };
-                args.given.push((flag, value.to_owned()));
-                // `-it`: the next letter is a flag too; `-i=false` is a value.
-                if takes_value || rest.is_empty() || rest.starts_with('=') {
+                if position == FlagPosition::Leading {
+                    args.words.extend(remaining.cloned());
                     break;
                 }
-                word = format!("-{rest}");
             }
         }
         Ok(args)
     }
 
-    /// Refuses what names a cluster or a caller: a runbook works on the target of its scenario.
+    /// Records the flag in `word`, or each flag of a group such as `-it`. A flag that needs a value
+    /// and has none in `word` takes the next of the `remaining` arguments.
+    fn add_flags(
+        &mut self,
+        word: &str,
+        remaining: &mut slice::Iter<'_, String>,
+        flag_lists: &[&'static str],
+        unknown: impl Fn(&str) -> Halt,
+    ) -> Result<(), Halt> {
+        let mut word = word.to_owned();
+        loop {
+            let FlagMatch { long_name, takes_value, rest } =
+                find_flag(&word, flag_lists).ok_or_else(|| unknown(&word))?;
+
+            let missing = || Halt::error(format!("flag needs an argument: {word}"));
+            let value = match rest.strip_prefix('=') {
+                Some(value) => value,
+                None if takes_value && rest.is_empty() => {
+                    remaining.next().map(String::as_str).ok_or_else(missing)?
+                }
+                None if takes_value => rest,
+                None => "true",
+            };
+            self.flags.push((long_name, value.to_owned()));
+
+            // In `-it` the rest is another flag, but in `-i=false` it is a value.
+            let rest_is_value = takes_value || rest.starts_with('=');
+            if rest_is_value || rest.is_empty() {
+                return Ok(());
+            }
+            word = format!("-{rest}");
+        }
+    }
+
+    /// Fails if a flag selects a cluster or a user. A runbook works on the target of its scenario.
     pub(super) fn refuse_foreign_clusters(&self) -> Result<(), Halt> {
-        match self.given.iter().find(|(name, _)| FOREIGN.contains(name)) {
+        match self.flags.iter().find(|(name, _)| FOREIGN.contains(name)) {
             Some((name, _)) => Err(Halt::NotCarriedOut {
                 what: format!("--{name}"),
                 instead: String::from(
@@ -152,64 +218,69 @@ impl Args {
         }
     }
 
-    /// A flag's value; the last where it is given twice.
+    /// Returns a flag's value. If the flag is given several times, the last value counts.
     pub(super) fn one(&self, flag: &str) -> Option<&str> {
-        self.given.iter().rev().find(|(name, _)| *name == flag).map(|(_, value)| value.as_str())
+        self.flags.iter().rev().find(|(name, _)| *name == flag).map(|(_, value)| value.as_str())
     }
 
-    /// All values of a flag, in order.
+    /// Returns all values of a flag, in order.
     pub(super) fn all<'a>(&'a self, flag: &'a str) -> impl Iterator<Item = &'a str> {
-        self.given.iter().filter(move |(name, _)| *name == flag).map(|(_, value)| value.as_str())
+        self.flags.iter().filter(move |(name, _)| *name == flag).map(|(_, value)| value.as_str())
     }
 
-    /// What a flag's value is read as; the error is in the reader's words.
-    fn read<T>(
+    /// Parses a flag's value. Returns `None` if the flag is not given.
+    fn parse_value<T>(
         &self,
         flag: &str,
-        read: impl Fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, String>,
     ) -> Result<Option<T>, Halt> {
         let Some(text) = self.one(flag) else { return Ok(None) };
-        read(text).map(Some).map_err(|why| {
-            Halt::error(format!("invalid argument \"{text}\" for \"--{flag}\" flag: {why}"))
+        parse(text).map(Some).map_err(|reason| {
+            Halt::error(format!("invalid argument \"{text}\" for \"--{flag}\" flag: {reason}"))
         })
     }
 
-    /// Whether a switch is on; `otherwise` where it is not given.
-    pub(super) fn is(&self, flag: &str, otherwise: bool) -> Result<bool, Halt> {
-        let given = self.read(flag, |text| match text {
-            "true" | "1" | "t" | "T" | "TRUE" | "True" => Ok(true),
-            "false" | "0" | "f" | "F" | "FALSE" | "False" => Ok(false),
-            _ => Err(String::from("strconv.ParseBool: invalid syntax")),
-        });
-        Ok(given?.unwrap_or(otherwise))
+    /// Returns whether a switch is on, or `default` if it is not given.
+    pub(super) fn is(&self, flag: &str, default: bool) -> Result<bool, Halt> {
+        Ok(self.parse_value(flag, parse_go_bool)?.unwrap_or(default))
     }
 
-    /// A flag's value as a whole number.
+    /// Returns a flag's value as an integer.
     pub(super) fn number(&self, flag: &str) -> Result<Option<i64>, Halt> {
-        self.read(flag, |text| {
+        self.parse_value(flag, |text| {
             text.parse::<i64>().map_err(|_| format!("parsing \"{text}\": invalid syntax"))
         })
     }
 
-    /// A flag's value as a time; below zero (`-1s`) counts as a week, as in `kubectl`.
+    /// Returns a flag's value as a duration. A negative one counts as a week, as in `kubectl`.
     pub(super) fn time(&self, flag: &str) -> Result<Option<Duration>, Halt> {
-        self.read(flag, |text| duration::parse(text).map_err(|why| format!("time: {why}")))
+        self.parse_value(flag, |text| {
+            duration::parse(text).map_err(|reason| format!("time: {reason}"))
+        })
     }
 
-    /// The namespace that is meant: `default` where none is.
+    /// Returns the value of `--namespace`, or `default` if it is not given.
     pub(super) fn namespace(&self) -> &str {
         self.one("namespace").unwrap_or("default")
     }
 
-    /// Refuses a flag unless its value is one of these.
-    pub(super) fn only(&self, flag: &str, values: &[&str]) -> Result<(), Halt> {
+    /// Fails if the flag is given with a value that is not among the `supported` ones.
+    pub(super) fn only(&self, flag: &str, supported: &[&str]) -> Result<(), Halt> {
         match self.one(flag) {
-            Some(other) if !values.contains(&other) => Err(Halt::NotCarriedOut {
-                what: format!("--{flag}={other} of kubectl {}", self.verb),
-                instead: format!("it can be {}", values.join(" or ")),
+            Some(value) if !supported.contains(&value) => Err(Halt::NotCarriedOut {
+                what: format!("--{flag}={value} of kubectl {}", self.verb),
+                instead: format!("it can be {}", supported.join(" or ")),
             }),
             _ => Ok(()),
         }
+    }
+}
+
+fn parse_go_bool(text: &str) -> Result<bool, String> {
+    match text {
+        "true" | "1" | "t" | "T" | "TRUE" | "True" => Ok(true),
+        "false" | "0" | "f" | "F" | "FALSE" | "False" => Ok(false),
+        _ => Err(String::from("strconv.ParseBool: invalid syntax")),
     }
 }
 

@@ -1,60 +1,60 @@
-//! Why a call ended before its end, in the words and with the exit code of the real `kubectl`.
+//! The error of a call of a built-in tool, with the message and exit code of the real `kubectl`.
 
 use crate::{base::wait::TimedOut, targets::TargetError};
 
-/// A call that did not succeed.
+/// The reason that a call failed.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::scenario::runbook) enum Halt {
-    /// Said as it stands; exit code 1.
+    /// A message that is printed unchanged. The exit code is 1.
     #[error("{0}")]
     Says(String),
-    /// The command in the container ended so.
+    /// The command in the container exited with this code.
     #[error("command terminated with exit code {0}")]
     Command(u8),
-    /// Everything was said already; ends with this code.
+    /// The error has been printed already. The call exits with this code.
     #[error("")]
     Silent(u8),
-    /// We do not do this; the real `kubectl` might.
+    /// The built-in tool does not support this, although the real `kubectl` might.
     #[error("error: {what} is not supported by redis-conformance; {instead}")]
     NotCarriedOut {
         /// The verb or flag.
         what: String,
-        /// What can be done.
+        /// Advice on what to use instead.
         instead: String,
     },
-    /// The call cannot act on the scenario, so it does nothing; the reason and the remedy.
+    /// The call cannot act on the scenario, so it does nothing. Holds the reason and the remedy.
     #[error("error: {0}")]
     Refused(String),
-    /// This machine lacks what the call needs; no fault of the runbook.
+    /// This machine lacks something that the call needs. That is not the runbook's fault.
     #[error("error: {0}")]
     Here(String),
-    /// The target did not do it.
-    #[error("{}", words_of(.0))]
+    /// The target returned an error.
+    #[error("{}", target_message(.0))]
     Target(#[from] TargetError),
-    /// A wait of a verb that has no words of its own for it.
+    /// A wait timed out, and the verb has no message of its own for that.
     #[error("error: {0}")]
     TimedOut(#[from] TimedOut),
-    /// The caller is gone; nobody hears what would be said.
+    /// The caller has disconnected, so no output can be sent.
     #[error("the caller is gone")]
     Unheard,
 }
 
 impl Halt {
-    /// `error: …`, as `kubectl` says what it finds out by itself.
-    pub(super) fn error(words: impl std::fmt::Display) -> Self {
-        Self::Says(format!("error: {words}"))
+    /// Builds `error: …`, the form of the errors that `kubectl` detects without the API server.
+    pub(super) fn error(message: impl std::fmt::Display) -> Self {
+        Self::Says(format!("error: {message}"))
     }
 
-    pub(super) fn refused(what: impl std::fmt::Display, why: impl std::fmt::Display) -> Self {
-        Self::Refused(format!("`{what}` was refused: {why}"))
+    pub(super) fn refused(command: impl std::fmt::Display, reason: impl std::fmt::Display) -> Self {
+        Self::Refused(format!("`{command}` was refused: {reason}"))
     }
 
-    /// `Error from server (NotFound): …`.
+    /// Builds the API server's error for a missing object.
     pub(super) fn not_found(resource: &str, name: &str) -> Self {
         Self::Says(format!("Error from server (NotFound): {resource} \"{name}\" not found"))
     }
 
-    /// The exit code.
+    /// Returns the call's exit code.
     pub(in crate::scenario::runbook) fn code(&self) -> u8 {
         match self {
             Self::Command(code) | Self::Silent(code) => *code,
@@ -63,7 +63,8 @@ impl Halt {
     }
 }
 
-fn words_of(error: &TargetError) -> String {
+/// Words an error of the target as `kubectl` would.
+fn target_message(error: &TargetError) -> String {
     match error {
         TargetError::Missing(what) => format!("Error from server (NotFound): there is no {what}"),
         TargetError::Refused { reason, .. } => format!("Error from server (Invalid): {reason}"),

@@ -1,9 +1,10 @@
-//! `helm`: the real one renders charts. It is refused whatever needs a cluster, because the
-//! scenario has no releases.
+//! The built-in `helm`. It passes commands that need no cluster, such as `template`, to the real
+//! Helm. It refuses all others, because the scenario has no releases.
 
 use super::{Call, Halt, create::without_cluster};
 use std::io::Write as _;
 
+/// The Helm commands that need no cluster.
 pub(super) const WITHOUT_CLUSTER: [&str; 12] = [
     "template",
     "lint",
@@ -18,28 +19,32 @@ pub(super) const WITHOUT_CLUSTER: [&str; 12] = [
     "env",
     "--help",
 ];
-/// With these, `helm template` asks a cluster too.
-const ASK_A_CLUSTER: [&str; 4] =
+/// With one of these flags, even `helm template` contacts a cluster.
+const FLAGS_THAT_NEED_CLUSTER: [&str; 4] =
     ["--validate", "--dry-run=server", "--dry-run=none", "--dry-run=false"];
 
 pub(super) async fn run(call: &mut Call, words: &[String]) -> Result<(), Halt> {
-    let verb = verb_of(words);
-    let asks_a_cluster =
-        ASK_A_CLUSTER.iter().any(|flag| words.iter().any(|word| word.starts_with(flag)));
-    if asks_a_cluster || !WITHOUT_CLUSTER.contains(&verb) {
-        let why = "it would reach a cluster outside the scenario; write `helm template … | \
-                   kubectl apply -f -`";
-        return Err(Halt::refused(format!("helm {verb}"), why));
+    let verb = find_verb(words);
+    let has_cluster_flag = words.iter().any(|word| flag_needs_cluster(word));
+    if has_cluster_flag || !WITHOUT_CLUSTER.contains(&verb) {
+        let reason = "it would reach a cluster outside the scenario; write `helm template … | \
+                      kubectl apply -f -`";
+        return Err(Halt::refused(format!("helm {verb}"), reason));
     }
+
     let helm = which::which("helm")
         .map_err(|error| Halt::Here(format!("this needs Helm: {error}; install it")))?;
-    let no_file = |error| Halt::Here(format!("the values for Helm cannot be stored: {error}"));
-    let mut input = tempfile::NamedTempFile::new().map_err(no_file)?;
+
+    // The real Helm is not the caller's child, so it has neither the caller's standard input nor
+    // its other file descriptors. Standard input reaches it through a temporary file.
+    let file_error = |error| Halt::Here(format!("the values for Helm cannot be stored: {error}"));
+    let mut stdin_file = tempfile::NamedTempFile::new().map_err(file_error)?;
     let mut words = words.to_vec();
     for word in &mut words {
         if word == "-" || word == "/dev/stdin" {
-            input.write_all(&call.all_input().await?).map_err(no_file)?;
-            *word = input.path().display().to_string();
+            let input = call.all_input().await?;
+            stdin_file.write_all(&input).map_err(file_error)?;
+            *word = stdin_file.path().display().to_string();
         } else if word.contains("/dev/fd/") || word.ends_with("=-") {
             return Err(Halt::refused(
                 format!("helm {verb} {word}"),
@@ -47,14 +52,23 @@ pub(super) async fn run(call: &mut Call, words: &[String]) -> Result<(), Halt> {
             ));
         }
     }
+
     let output = without_cluster(call, &helm, &words).await?;
     call.out(output).await
 }
 
-fn verb_of(words: &[String]) -> &str {
+fn flag_needs_cluster(word: &str) -> bool {
+    FLAGS_THAT_NEED_CLUSTER.iter().any(|flag| word.starts_with(flag))
+}
+
+/// Returns the first argument after any leading `--namespace` and `--debug` flags, or an empty
+/// string if there is none.
+fn find_verb(words: &[String]) -> &str {
     match words {
-        [flag, _, rest @ ..] if flag == "-n" || flag == "--namespace" => verb_of(rest),
-        [flag, rest @ ..] if flag == "--debug" || flag.starts_with("--namespace=") => verb_of(rest),
+        [flag, _, rest @ ..] if flag == "-n" || flag == "--namespace" => find_verb(rest),
+        [flag, rest @ ..] if flag == "--debug" || flag.starts_with("--namespace=") => {
+            find_verb(rest)
+        }
         [verb, ..] => verb,
         [] => "",
     }

@@ -1,26 +1,26 @@
-//! The resources that a command line can name.
+//! Resolves the resource types on a command line, such as `po` or `deployments.apps`.
 
 use super::Halt;
 use crate::manifest::resources;
 pub(super) use crate::manifest::resources::{Resource, of_kind};
 
-/// What `all` stands for.
+/// The kinds that `all` stands for.
 const ALL: &[&str] =
     &["Pod", "Service", "DaemonSet", "Deployment", "ReplicaSet", "StatefulSet", "Job", "CronJob"];
 
-/// The resources that words such as `po`, `deployments.apps`, `pods,svc` or `all` mean.
-pub(super) fn named(words: &str) -> Result<Vec<&'static Resource>, Halt> {
-    let mut found = Vec::new();
-    for word in words.split(',') {
+/// Returns the resources of a comma-separated list such as `pods,svc` or `all`.
+pub(super) fn named(list: &str) -> Result<Vec<&'static Resource>, Halt> {
+    let mut resources = Vec::new();
+    for word in list.split(',') {
         match word {
-            "all" => found.extend(ALL.iter().filter_map(|kind| of_kind(kind))),
-            _ => found.push(one(word)?),
+            "all" => resources.extend(ALL.iter().filter_map(|kind| of_kind(kind))),
+            _ => resources.push(one(word)?),
         }
     }
-    Ok(found)
+    Ok(resources)
 }
 
-/// The resource that a word means.
+/// Returns the resource with this singular, plural or short name.
 pub(super) fn one(word: &str) -> Result<&'static Resource, Halt> {
     resources::of_word(word)
         .ok_or_else(|| Halt::error(format!("the server doesn't have a resource type \"{word}\"")))

@@ -1,10 +1,12 @@
-//! The page of the manual that lists the verbs and flags of the built-in tools.
+//! Generates the page of the manual that lists the verbs and flags of the built-in tools.
 
-use super::{CHOICES, Tool, VERBS, docker, flags, helm};
+use super::{RESTRICTED_FLAGS, RestrictedFlag, Tool, VERBS, docker, flags, helm};
 use std::fmt::Write as _;
 
-/// The page, as Markdown.
+/// Returns the page as Markdown.
 pub(crate) fn page_of_tools() -> String {
+    let global_flags = flags::EVERYWHERE.split_whitespace().filter(|flag| !selects_cluster(flag));
+
     format!(
         "# kubectl and docker in a feature
 
@@ -41,29 +43,29 @@ These act on the Compose services of the scenario, and never reach a Docker daem
 
 Any other program is that of your machine.
 ",
-        kubectl = table(VERBS),
-        everywhere =
-            flag_list(flags::EVERYWHERE.split_whitespace().filter(|flag| !is_foreign(flag))),
+        kubectl = verb_table(VERBS),
+        everywhere = flag_list(global_flags),
         foreign = flag_list(flags::FOREIGN.iter().copied()),
-        choices = choices(),
-        docker_names = names(Tool::Docker),
-        compose_names = names(Tool::Compose),
-        docker = table(docker::VERBS),
+        choices = restricted_flag_list(),
+        docker_names = program_names(Tool::Docker),
+        compose_names = program_names(Tool::Compose),
+        docker = verb_table(docker::VERBS),
         of_compose = flag_list(docker::ONLY_OF_COMPOSE.iter().copied()),
         of_docker = flag_list(docker::ONLY_OF_DOCKER.iter().copied()),
         compose = flag_list(docker::COMPOSE_FLAGS.split_whitespace()),
         helm = code_list(helm::WITHOUT_CLUSTER),
-        sudo = names(Tool::Sudo),
-        clients = names(Tool::RedisClient),
-        outside = names(Tool::Outside),
+        sudo = program_names(Tool::Sudo),
+        clients = program_names(Tool::RedisClient),
+        outside = program_names(Tool::Outside),
     )
 }
 
-fn is_foreign(flag: &str) -> bool {
+/// Whether a flag such as `server|s=` selects another cluster or user.
+fn selects_cluster(flag: &str) -> bool {
     flag.split(['|', '=']).next().is_some_and(|name| flags::FOREIGN.contains(&name))
 }
 
-fn table(verbs: &[(&str, &str)]) -> String {
+fn verb_table(verbs: &[(&str, &str)]) -> String {
     let mut text = String::from("| verb | flags |\n|---|---|\n");
     for (verb, flags) in verbs {
         let _ = writeln!(text, "| `{verb}` | {} |", flag_list(flags.split_whitespace()));
@@ -71,23 +73,25 @@ fn table(verbs: &[(&str, &str)]) -> String {
     text
 }
 
-fn choices() -> String {
+fn restricted_flag_list() -> String {
     let mut text = String::new();
-    for (verb, flag, values) in CHOICES {
+    for RestrictedFlag { verb, flag, values } in RESTRICTED_FLAGS {
         let _ = writeln!(text, "* `{verb} --{flag}`: {}", code_list(values));
     }
     text
 }
 
-/// `output|o=` becomes `--output/-o`.
+/// Lists flags as users write them: `output|o=` becomes `--output/-o`.
 fn flag_list<'a>(flags: impl Iterator<Item = &'a str>) -> String {
     code_list(flags.map(|flag| format!("--{}", flag.trim_end_matches('=').replace('|', "/-"))))
 }
 
-fn names(wanted: Tool) -> String {
+/// Lists the names of the programs that a tool replaces.
+fn program_names(wanted: Tool) -> String {
     code_list(Tool::all().into_iter().filter(|(_, tool)| *tool == wanted).map(|(name, _)| name))
 }
 
+/// Puts each item in backticks, and joins the items with commas.
 fn code_list(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     items.into_iter().map(|item| format!("`{item}`")).collect::<Vec<_>>().join(", ")
 }

@@ -1,7 +1,7 @@
-//! What our `kubectl` and the other built-in tools can do: one file a verb; each says and prints
-//! what the real one would.
+//! Implements the verbs of the built-in `kubectl` and the other built-in tools, one verb per file.
 //!
-//! A verb works on `trait Target` only, so it is the same on every target.
+//! Each verb prints what the real tool would print. A verb uses only the `Target` trait, so it
+//! behaves the same on every target.
 
 mod access;
 mod age;
@@ -37,7 +37,7 @@ mod yaml;
 use super::{scope::Scope, tools::Tool, wire::Tag};
 use crate::{
     config_file::not_under_start,
-    manifest::{Object, ObjectKey, Workload},
+    manifest::{Object, ObjectKey},
     targets::{Applied, ContainerRef, Target},
 };
 pub(super) use docker::refusal as refusal_by_docker;
@@ -46,67 +46,77 @@ pub(super) use halt::Halt;
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::sync::mpsc;
 
-/// The containers that a call has stopped, and those that it has started after that.
+/// The effects of a call on containers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lifecycle {
     pub(crate) stopped: Vec<ContainerRef>,
+    /// The containers that the call started after it stopped the others.
     pub(crate) started: Vec<ContainerRef>,
-    /// The Compose services in whose containers it has run a command.
+    /// The Compose services in whose containers the call ran a command.
     pub(crate) entered: Vec<ObjectKey>,
 }
 
-/// One call of `kubectl`: where it works, where it was called, and its three streams.
+/// A call of a built-in tool in progress: its target, the caller's context, and its streams.
 pub(super) struct Call {
-    /// What carries it out.
     pub(super) target: Arc<dyn Target>,
-    /// Relative paths mean this directory.
+    /// The caller's working directory, against which relative paths are resolved.
     pub(super) cwd: PathBuf,
-    /// What new files must not permit.
+    /// The caller's umask, which applies to the files that the call creates.
     pub(super) umask: u32,
     /// The caller's environment.
     pub(super) variables: BTreeMap<String, String>,
-    /// To the caller: standard output, standard error, or that standard input is wanted.
+    /// Frames for the caller: standard output, standard error, or a request for standard input.
     pub(super) said: mpsc::Sender<(Tag, Vec<u8>)>,
-    /// Pieces of standard input; an empty one, or the channel's end, is its end.
+    /// Chunks of standard input. The input ends with an empty chunk or when the channel closes.
     pub(super) input: mpsc::Receiver<Vec<u8>>,
-    /// What applying objects has come to.
+    /// The target's report on the objects that the call applied.
     pub(super) applied: Applied,
     pub(super) lifecycle: Lifecycle,
     pub(super) scope: Scope,
 }
 
 impl Call {
-    /// Refuses workloads that the config file does not let start.
+    /// Whether the object is a workload that the `start` key of the config file leaves out.
+    fn is_excluded(&self, object: &Object) -> bool {
+        self.scope.not_started.contains(&object.key())
+    }
+
+    /// Fails if one of the objects is an excluded workload.
     fn may_start(&self, objects: &[Object]) -> Result<(), Halt> {
-        match objects.iter().find(|object| self.scope.not_started.contains(&object.key())) {
+        match objects.iter().find(|object| self.is_excluded(object)) {
             Some(object) => Err(Halt::Refused(not_under_start(&object.subject()))),
             None => Ok(()),
         }
     }
 
-    /// Refuses a label selector that means only such workloads: the command would succeed and do
-    /// nothing.
-    fn may_select(&self, selector: &str) -> Result<(), Halt> {
+    /// Fails if the label selector matches only excluded workloads. The command would otherwise
+    /// succeed and do nothing.
+    fn check_selector(&self, selector: &str) -> Result<(), Halt> {
         let selector = selector::Selector::labels(selector)?;
-        let is_selected = |workload: &Workload<'_>| {
-            workload.object.json.pointer(workload.template).is_some_and(|pod| selector.takes(pod))
-        };
-        let selected = self.scope.set.workloads().filter(is_selected);
-        let selected: Vec<Object> = selected.map(|workload| workload.object.clone()).collect();
-        self.without_not_started(selected).map(drop)
-    }
 
-    /// The objects without such workloads. It refuses them if no other workload is among the
-    /// objects.
-    fn without_not_started(&self, objects: Vec<Object>) -> Result<Vec<Object>, Halt> {
-        let (left_out, rest): (Vec<Object>, Vec<Object>) =
-            objects.into_iter().partition(|object| self.scope.not_started.contains(&object.key()));
-        if !rest.iter().any(Object::starts_pods) {
-            self.may_start(&left_out)?;
+        let mut selected = Vec::new();
+        for workload in self.scope.set.workloads() {
+            let pod_template = workload.object.json.pointer(workload.template);
+            if pod_template.is_some_and(|pod| selector.takes(pod)) {
+                selected.push(workload.object.clone());
+            }
         }
-        Ok(rest)
+
+        self.without_not_started(selected)?;
+        Ok(())
     }
 
+    /// Removes the excluded workloads from the objects. Fails if that removes every workload.
+    fn without_not_started(&self, objects: Vec<Object>) -> Result<Vec<Object>, Halt> {
+        let (excluded, remaining): (Vec<Object>, Vec<Object>) =
+            objects.into_iter().partition(|object| self.is_excluded(object));
+        if !remaining.iter().any(Object::starts_pods) {
+            self.may_start(&excluded)?;
+        }
+        Ok(remaining)
+    }
+
+    /// Sends a frame to the caller.
     async fn say(&self, tag: Tag, bytes: Vec<u8>) -> Result<(), Halt> {
         self.said.send((tag, bytes)).await.map_err(|_| Halt::Unheard)
     }
@@ -126,18 +136,23 @@ impl Call {
         self.say(Tag::Err, (text.into() + "\n").into_bytes()).await
     }
 
-    /// All of standard input, which is read only now.
+    /// Asks the caller for its standard input, and reads it to the end.
     async fn all_input(&mut self) -> Result<Vec<u8>, Halt> {
         self.say(Tag::WantInput, Vec::new()).await?;
-        let mut all = Vec::new();
-        while let Some(piece) = self.input.recv().await.filter(|piece| !piece.is_empty()) {
-            all.extend(piece);
+
+        let mut input = Vec::new();
+        while let Some(chunk) = self.input.recv().await {
+            if chunk.is_empty() {
+                break;
+            }
+            input.extend(chunk);
         }
-        Ok(all)
+        Ok(input)
     }
 }
 
-/// The verbs: name, what it does, and its own flags, written as those of every verb.
+/// Defines `VERBS` and `dispatch` from entries of the form `"verb" => function, "flags";`. The
+/// flags are written as in [`flags::EVERYWHERE`].
 macro_rules! verbs {
     ($($name:literal => $run:path, $flags:literal;)+) => {
         /// Every verb with its flags.
@@ -146,7 +161,7 @@ macro_rules! verbs {
         async fn dispatch(verb: &str, call: &mut Call, args: Args) -> Result<(), Halt> {
             match verb {
                 $($name => $run(call, args).await,)+
-                other => Err(unknown(other)),
+                other => Err(unknown_verb(other)),
             }
         }
     };
@@ -154,65 +169,57 @@ macro_rules! verbs {
 
 verbs! {
     "get" => get::run,
-        "output|o= selector|l= field-selector= all-namespaces|A no-headers show-labels ignore-not-found sort-by=";
+        "output|o= selector|l= field-selector= all-namespaces|A no-headers show-labels \
+         ignore-not-found sort-by=";
     "describe" => describe::run, "selector|l= all-namespaces|A show-events";
     "exec" => exec::run, "stdin|i tty|t container|c= quiet|q";
     "cp" => cp::run, "container|c= no-preserve retries=";
     "logs" => logs::run, "previous|p container|c= tail= selector|l= all-containers prefix";
-    "wait" => wait::run, "for= timeout= selector|l= field-selector= all all-namespaces|A output|o=";
+    "wait" => wait::run,
+        "for= timeout= selector|l= field-selector= all all-namespaces|A output|o=";
     "delete" => delete::run,
-        "selector|l= field-selector= all all-namespaces|A wait force now grace-period= timeout= cascade= ignore-not-found \
-         filename|f= kustomize|k= output|o=";
+        "selector|l= field-selector= all all-namespaces|A wait force now grace-period= \
+         timeout= cascade= ignore-not-found filename|f= kustomize|k= output|o=";
     "scale" => scale::run, "replicas= current-replicas= selector|l= all timeout=";
     "rollout" => rollout::run, "timeout= watch|w selector|l=";
     "patch" => patch::run, "patch|p= patch-file= type= output|o=";
-    "apply" => apply::run, "filename|f= kustomize|k= recursive|R server-side force-conflicts field-manager=";
+    "apply" => apply::run,
+        "filename|f= kustomize|k= recursive|R server-side force-conflicts field-manager=";
     "create" => create::run,
-        "filename|f= output|o= dry-run recursive|R from-literal= from-file= from-env-file= type= cert= key= image= replicas= port= \
-         append-hash from=";
+        "filename|f= output|o= dry-run recursive|R from-literal= from-file= from-env-file= \
+         type= cert= key= image= replicas= port= append-hash from=";
     "run" => run_pod::run,
-        "image= rm stdin|i tty|t attach quiet|q command restart= env= labels|l= port= image-pull-policy= pod-running-timeout=";
+        "image= rm stdin|i tty|t attach quiet|q command restart= env= labels|l= port= \
+         image-pull-policy= pod-running-timeout=";
     "label" => patch::label, "overwrite selector|l= all all-namespaces|A";
     "annotate" => patch::annotate, "overwrite selector|l= all all-namespaces|A";
     "kustomize" => create::hand_on, "enable-helm load-restrictor= output|o=";
 }
 
-/// Runs one call on the scenario, or refuses it.
+/// Runs one call of a built-in tool on the scenario, or refuses it.
 pub(super) async fn carry_out(
     call: &mut Call,
     program: &str,
     words: &[String],
 ) -> Result<(), Halt> {
     match Tool::named(program) {
-        Some(Tool::Kubectl) => kubectl(call, words).await,
+        Some(Tool::Kubectl) => run_kubectl(call, words).await,
         Some(Tool::Docker) => docker::carry_out(call, false, words).await,
         Some(Tool::Compose) => docker::carry_out(call, true, words).await,
         Some(Tool::Helm) => helm::run(call, words).await,
-        Some(Tool::Sudo) => {
-            let flags = words
-                .iter()
-                .take_while(|word| ["-E", "-H", "-n", "--"].contains(&word.as_str()))
-                .count();
-            match words[flags..].split_first().filter(|(tool, _)| Tool::named(tool).is_some()) {
-                Some((tool, words)) => Box::pin(carry_out(call, tool, words)).await,
-                None => Err(Halt::refused(
-                    program,
-                    "it would act on this machine; use it only before `docker` or `kubectl`",
-                )),
+        Some(Tool::Sudo) => match without_sudo_flags(words) {
+            [tool, arguments @ ..] if Tool::named(tool).is_some() => {
+                Box::pin(carry_out(call, tool, arguments)).await
             }
-        }
+            _ => Err(Halt::refused(
+                program,
+                "it would act on this machine; use it only before `docker` or `kubectl`",
+            )),
+        },
         Some(Tool::RedisClient) if words == ["--version"] => {
             call.line(format!("{program} of redis-conformance")).await
         }
-        Some(Tool::RedisClient) => {
-            let is_compose = call.scope.set.objects.iter().any(Object::is_of_compose);
-            let exec =
-                if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
-            Err(Halt::refused(
-                program,
-                format!("it would reach a Redis outside the scenario; write `{exec} {program}`"),
-            ))
-        }
+        Some(Tool::RedisClient) => Err(redis_client_refusal(call, program)),
         Some(Tool::Outside) | None => {
             let remedy =
                 "if you mean that, use the step `the command \"…\" is run on this machine`";
@@ -221,42 +228,76 @@ pub(super) async fn carry_out(
     }
 }
 
-async fn kubectl(call: &mut Call, words: &[String]) -> Result<(), Halt> {
+/// Skips the leading flags of `sudo` that can be ignored.
+fn without_sudo_flags(words: &[String]) -> &[String] {
+    const IGNORED: [&str; 4] = ["-E", "-H", "-n", "--"];
+    let flag_count = words.iter().take_while(|word| IGNORED.contains(&word.as_str())).count();
+    &words[flag_count..]
+}
+
+fn redis_client_refusal(call: &Call, program: &str) -> Halt {
+    let is_compose = call.scope.set.objects.iter().any(Object::is_of_compose);
+    let exec = if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
+    Halt::refused(
+        program,
+        format!("it would reach a Redis outside the scenario; write `{exec} {program}`"),
+    )
+}
+
+async fn run_kubectl(call: &mut Call, words: &[String]) -> Result<(), Halt> {
     let (verb, args) = parse(words)?;
-    args.all("selector").try_for_each(|selector| call.may_select(selector))?;
+    for selector in args.all("selector") {
+        call.check_selector(selector)?;
+    }
     dispatch(&verb, call, args).await
 }
 
-/// The flags of a verb that take only some of their values.
-const CHOICES: [(&str, &str, &[&str]); 7] = [
-    ("create", "dry-run", &["client", "none"]),
-    ("delete", "cascade", &["background"]),
-    ("delete", "output", &["name"]),
-    ("patch", "type", &["merge", "strategic"]),
-    ("patch", "output", &["name"]),
-    ("run", "restart", &["Always", "OnFailure", "Never"]),
-    ("wait", "output", &["name"]),
+/// A flag for which we support only some of the values that the real `kubectl` accepts.
+struct RestrictedFlag {
+    verb: &'static str,
+    flag: &'static str,
+    values: &'static [&'static str],
+}
+
+const RESTRICTED_FLAGS: [RestrictedFlag; 7] = [
+    RestrictedFlag { verb: "create", flag: "dry-run", values: &["client", "none"] },
+    RestrictedFlag { verb: "delete", flag: "cascade", values: &["background"] },
+    RestrictedFlag { verb: "delete", flag: "output", values: &["name"] },
+    RestrictedFlag { verb: "patch", flag: "type", values: &["merge", "strategic"] },
+    RestrictedFlag { verb: "patch", flag: "output", values: &["name"] },
+    RestrictedFlag { verb: "run", flag: "restart", values: &["Always", "OnFailure", "Never"] },
+    RestrictedFlag { verb: "wait", flag: "output", values: &["name"] },
 ];
 
-/// Reads a call of `kubectl`, and refuses what its words show to be unsupported.
+/// Parses the command line of `kubectl` into its verb and arguments. Fails if the command line
+/// alone shows that the call is unsupported.
 fn parse(words: &[String]) -> Result<(String, Args), Halt> {
     let (verb, rest) = flags::split_verb(words)?;
-    let (_, flags) = VERBS.iter().find(|(name, _)| *name == verb).ok_or_else(|| unknown(&verb))?;
-    let args = Args::parse(&verb, &rest, flags)?;
+    let Some((_, verb_flags)) = VERBS.iter().find(|(name, _)| *name == verb) else {
+        return Err(unknown_verb(&verb));
+    };
+    let args = Args::parse(&verb, &rest, verb_flags)?;
+
     args.refuse_foreign_clusters()?;
-    for (_, flag, values) in CHOICES.iter().filter(|(name, ..)| *name == verb) {
-        args.only(flag, values)?;
+    for restricted in RESTRICTED_FLAGS {
+        if restricted.verb == verb {
+            args.only(restricted.flag, restricted.values)?;
+        }
     }
-    match (verb.as_str(), args.words.first()) {
-        ("rollout", Some(subcommand)) => rollout::require_subcommand(subcommand)?,
-        ("get", _) => print::Form::parse(args.one("output")).map(drop)?,
-        _ => {}
+
+    if verb == "rollout"
+        && let Some(subcommand) = args.words.first()
+    {
+        rollout::require_subcommand(subcommand)?;
+    }
+    if verb == "get" {
+        print::Form::parse(args.one("output"))?;
     }
     Ok((verb, args))
 }
 
-/// Why `kubectl` would refuse these words of a script. A word with a variable may stand for
-/// anything.
+/// Returns the reason that the built-in `kubectl` does not support these arguments from a script.
+/// An argument with a shell variable is not reported, because its value is unknown.
 pub(super) fn unsupported(words: &[String]) -> Option<String> {
     match parse(words) {
         Err(Halt::NotCarriedOut { what, instead }) if !what.contains('$') => {
@@ -266,11 +307,12 @@ pub(super) fn unsupported(words: &[String]) -> Option<String> {
     }
 }
 
+/// Whether the verb in these arguments from a script contains a shell variable.
 pub(super) fn has_variable_verb(words: &[String]) -> bool {
     flags::split_verb(words).is_ok_and(|(verb, _)| verb.contains('$'))
 }
 
-fn unknown(verb: &str) -> Halt {
+fn unknown_verb(verb: &str) -> Halt {
     let known: Vec<_> = VERBS.iter().map(|(name, _)| *name).collect();
     Halt::NotCarriedOut {
         what: format!("kubectl {verb}"),

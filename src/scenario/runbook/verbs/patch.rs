@@ -2,9 +2,33 @@
 
 use super::{Call, Halt, access::texts, flags::Args, select};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
-/// Patches an object.
+/// Patches one object.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
+    let patch = read_patch(call, &args).await?;
+    if args.one("type") != Some("merge") {
+        check_strategic_patch(&patch)?;
+    }
+
+    let (resource, name) = select::single(&args.words)?;
+    let before = select::live(call, resource, args.namespace(), &name).await?;
+    let after = call.target.patch(&resource.key(args.namespace(), &name), &patch).await?;
+
+    let new_version = resource_version(&after);
+    let is_unchanged = new_version.is_some() && new_version == resource_version(&before.object);
+    let line = if args.one("output").is_some() {
+        before.label()
+    } else if is_unchanged {
+        format!("{} patched (no change)", before.label())
+    } else {
+        format!("{} patched", before.label())
+    };
+    call.line(line).await
+}
+
+/// Reads the JSON patch from `--patch` or `--patch-file`.
+async fn read_patch(call: &Call, args: &Args) -> Result<Value, Halt> {
     let text = match (args.one("patch"), args.one("patch-file")) {
         (Some(text), None) => text.to_owned(),
         (None, Some(file)) => {
@@ -19,92 +43,104 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
             ));
         }
     };
-    let patch: Value = serde_json::from_str(&text)
-        .map_err(|error| Halt::error(format!("unable to parse \"{text}\" as JSON: {error}")))?;
-    if args.one("type") != Some("merge") {
-        refuse_lists(&patch)?;
-    }
-    let (resource, object) = select::single(&args.words)?;
-    let before = select::live(call, resource, args.namespace(), &object).await?;
-    let after = call.target.patch(&resource.key(args.namespace(), &object), &patch).await?;
-    let line = match (
-        args.one("output"),
-        version(&before.object) == version(&after) && version(&after).is_some(),
-    ) {
-        (Some(_), _) => before.label(),
-        (None, true) => format!("{} patched (no change)", before.label()),
-        (None, false) => format!("{} patched", before.label()),
-    };
-    call.line(line).await
+
+    serde_json::from_str(&text)
+        .map_err(|error| Halt::error(format!("unable to parse \"{text}\" as JSON: {error}")))
 }
 
-fn version(object: &Value) -> Option<&Value> {
+fn resource_version(object: &Value) -> Option<&Value> {
     object.pointer("/metadata/resourceVersion")
 }
 
-/// A strategic merge is a plain merge where there is no list and no directive; elsewhere the two
-/// would differ.
-fn refuse_lists(patch: &Value) -> Result<(), Halt> {
-    let differs = match patch {
-        Value::Array(_) => Some("a list"),
-        Value::Object(map) => match map.keys().any(|key| key.starts_with('$')) {
-            true => Some("a directive"),
-            false => return map.values().try_for_each(refuse_lists),
-        },
-        _ => None,
+/// Fails if a strategic merge patch contains a list or a directive such as `$patch`. We apply it as
+/// a plain merge patch, which has the same effect only without those.
+fn check_strategic_patch(patch: &Value) -> Result<(), Halt> {
+    let unsupported_part = match patch {
+        Value::Array(_) => "a list",
+        Value::Object(map) if map.keys().any(|key| key.starts_with('$')) => "a directive",
+        Value::Object(map) => return map.values().try_for_each(check_strategic_patch),
+        _ => return Ok(()),
     };
-    match differs {
-        Some(what) => Err(Halt::NotCarriedOut {
-            what: format!("a strategic patch with {what}"),
-            instead: String::from(
-                "give --type=merge with the whole list, or change the manifest and apply it",
-            ),
-        }),
-        None => Ok(()),
-    }
+    Err(Halt::NotCarriedOut {
+        what: format!("a strategic patch with {unsupported_part}"),
+        instead: String::from(
+            "give --type=merge with the whole list, or change the manifest and apply it",
+        ),
+    })
 }
 
 /// `kubectl label`.
 pub(super) async fn label(call: &mut Call, args: Args) -> Result<(), Halt> {
-    change(call, args, "labels", "labeled").await
+    patch_metadata(call, args, "labels", "labeled").await
 }
 
 /// `kubectl annotate`.
 pub(super) async fn annotate(call: &mut Call, args: Args) -> Result<(), Halt> {
-    change(call, args, "annotations", "annotated").await
+    patch_metadata(call, args, "annotations", "annotated").await
 }
 
-async fn change(call: &mut Call, args: Args, field: &str, done: &str) -> Result<(), Halt> {
-    let is_change = |word: &&String| word.contains('=') || word.ends_with('-');
-    let first = args.words.iter().position(|word| is_change(&word)).unwrap_or(args.words.len());
-    let (objects, changes) = args.words.split_at(first);
-    if changes.is_empty() || objects.is_empty() {
+/// Sets and removes entries of the map `metadata.<field>`, and prints `outcome` for each object.
+async fn patch_metadata(
+    call: &mut Call,
+    args: Args,
+    field: &str,
+    outcome: &str,
+) -> Result<(), Halt> {
+    // The arguments name the objects first, and then the changes.
+    let first_change = args.words.iter().take_while(|word| !is_change(word)).count();
+    let (object_words, change_words) = args.words.split_at(first_change);
+    if change_words.is_empty() || object_words.is_empty() {
         return Err(Halt::error(format!(
             "an object and at least one change of its {field} are wanted"
         )));
     }
-    let mut map = Map::new();
-    for change in changes {
-        let (key, value) = match change.split_once('=') {
-            Some((key, value)) => (key, Value::from(value)),
-            None => (change.trim_end_matches('-'), Value::Null),
-        };
-        map.insert(key.to_owned(), value);
-    }
-    let found = select::present(call, &args, objects).await?;
-    for found in &found {
-        let present = texts(&found.object, &format!("/metadata/{field}"));
-        let clash = map.iter().find_map(|(key, value)| {
-            let old = present
-                .get(key)
-                .filter(|old| value.as_str().is_some_and(|new| new != old.as_str()))?;
-            Some(format!("'{key}' already has a value ({old}), and --overwrite is false"))
-        });
-        if let Some(words) = clash.filter(|_| !matches!(args.is("overwrite", false), Ok(true))) {
-            return Err(Halt::error(words));
+    let changes = parse_changes(change_words);
+    let overwrite = args.is("overwrite", false).unwrap_or(false);
+
+    let selected = select::present(call, &args, object_words).await?;
+    for live in &selected {
+        if !overwrite {
+            let current = texts(&live.object, &format!("/metadata/{field}"));
+            check_nothing_overwritten(&current, &changes)?;
         }
-        call.target.patch(&found.key(), &json!({ "metadata": { field: map } })).await?;
-        call.line(format!("{} {done}", found.label())).await?;
+        call.target.patch(&live.key(), &json!({ "metadata": { field: changes } })).await?;
+        call.line(format!("{} {outcome}", live.label())).await?;
+    }
+    Ok(())
+}
+
+/// Whether the argument sets an entry (`KEY=VALUE`) or removes one (`KEY-`).
+fn is_change(word: &str) -> bool {
+    word.contains('=') || word.ends_with('-')
+}
+
+/// Turns the changes into a merge patch, in which `null` removes an entry.
+fn parse_changes(words: &[String]) -> Map<String, Value> {
+    let mut changes = Map::new();
+    for word in words {
+        let (key, value) = match word.split_once('=') {
+            Some((key, value)) => (key, Value::from(value)),
+            None => (word.trim_end_matches('-'), Value::Null),
+        };
+        changes.insert(key.to_owned(), value);
+    }
+    changes
+}
+
+/// Fails if a change would give an existing entry a different value.
+fn check_nothing_overwritten(
+    current: &BTreeMap<String, String>,
+    changes: &Map<String, Value>,
+) -> Result<(), Halt> {
+    for (key, value) in changes {
+        if let Some(old) = current.get(key)
+            && let Some(new) = value.as_str()
+            && new != old.as_str()
+        {
+            return Err(Halt::error(format!(
+                "'{key}' already has a value ({old}), and --overwrite is false"
+            )));
+        }
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Which pod and container a command line means: `POD`, `pod/NAME`, `deploy/NAME`; and how a pod is
-//! doing, in a word.
+//! Finds the pod and the container that a command line names, as `POD`, `pod/NAME` or
+//! `deploy/NAME`. Also computes the `STATUS` column of `kubectl get pods`.
 
 use super::{
     Call, Halt,
@@ -13,125 +13,174 @@ use crate::{
 };
 use serde_json::Value;
 
-/// The pod that a word means; of a controller's pods a running and ready one first.
-pub(super) async fn pod(call: &Call, namespace: &str, word: &str) -> Result<Value, Halt> {
-    let (resource, object) = match word.split_once('/') {
-        Some((kind, object)) => (kinds::one(kind)?, object),
-        None => (kinds::one("pod")?, word),
-    };
-    let found = live(call, resource, namespace, object).await?;
+/// The JSON pointer to the annotation that names a pod's default container.
+const DEFAULT_CONTAINER: &str = "/metadata/annotations/kubectl.kubernetes.io~1default-container";
+
+/// Returns the pod that an argument names. For a workload or a Service, returns one of its pods,
+/// preferably one that is ready and running.
+pub(super) async fn pod(call: &Call, namespace: &str, argument: &str) -> Result<Value, Halt> {
+    let (kind, object_name) = argument.split_once('/').unwrap_or(("pod", argument));
+    let resource = kinds::one(kind)?;
+    let named = live(call, resource, namespace, object_name).await?;
     if resource.kind == "Pod" {
-        return Ok(found.object);
+        return Ok(named.object);
     }
-    let none = || Halt::error(format!("cannot attach to or find pods of {}", found.label()));
-    let wanted = &found.object["spec"]["selector"];
+
+    let pod_selector = &named.object["spec"]["selector"];
     let mut pods = call.target.list("Pod", Some(namespace)).await?;
     pods.retain(|pod| match resource.kind {
-        "Service" => selector::selects(wanted, labels(pod)),
-        "Job" => is_of(pod, &found.key()),
-        _ => selector::matches(wanted, labels(pod)),
+        "Service" => selector::selects(pod_selector, labels(pod)),
+        "Job" => is_of(pod, &named.key()),
+        _ => selector::matches(pod_selector, labels(pod)),
     });
-    pods.sort_by_key(|pod| {
-        (!holds(pod, "Ready"), text(pod, "/status/phase") != "Running", name(pod).to_owned())
-    });
-    pods.into_iter().next().ok_or_else(none)
+
+    pods.into_iter()
+        .min_by_key(preference)
+        .ok_or_else(|| Halt::error(format!("cannot attach to or find pods of {}", named.label())))
 }
 
-/// The container that is meant: by name, by the pod's annotation, or its first, which is then said.
+/// A sort key that puts ready pods first, then running ones, and orders equals by name.
+fn preference(pod: &Value) -> (bool, bool, String) {
+    let is_ready = holds(pod, "Ready");
+    let is_running = text(pod, "/status/phase") == "Running";
+    (!is_ready, !is_running, name(pod).to_owned())
+}
+
+/// Returns the `requested` container of the pod. Without a request, returns the container that the
+/// pod's annotation names, or else the first one, with a notice if the pod has others.
 pub(super) async fn container(
     call: &Call,
     pod: &Value,
-    wanted: Option<&str>,
+    requested: Option<&str>,
     namespace: &str,
 ) -> Result<ContainerRef, Halt> {
-    let names = |pointer: &str| {
-        list(pod, pointer)
-            .iter()
-            .map(|container| text(container, "/name").to_owned())
-            .collect::<Vec<_>>()
-    };
-    let (containers, init) = (names("/spec/containers"), names("/spec/initContainers"));
-    let by_default = text(pod, "/metadata/annotations/kubectl.kubernetes.io~1default-container");
-    let container = match wanted {
-        Some(wanted) if containers.iter().chain(&init).any(|name| name == wanted) => {
-            wanted.to_owned()
-        }
-        Some(wanted) => {
+    let containers = container_names(pod, "/spec/containers");
+    let init_containers = container_names(pod, "/spec/initContainers");
+    let annotated = text(pod, DEFAULT_CONTAINER);
+
+    let chosen = if let Some(requested) = requested {
+        if !containers.contains(&requested) && !init_containers.contains(&requested) {
             return Err(Halt::Says(format!(
-                "Error from server (BadRequest): container {wanted} is not valid for pod {}",
+                "Error from server (BadRequest): container {requested} is not valid for pod {}",
                 name(pod)
             )));
         }
-        None if containers.iter().any(|name| name == by_default) => by_default.to_owned(),
-        None => {
-            let first = containers
-                .first()
-                .ok_or_else(|| Halt::error(format!("pod {} has no container", name(pod))))?;
-            if containers.len() + init.len() > 1 {
-                let init = init.iter().map(|name| format!("{name} (init)"));
-                let all = containers.iter().cloned().chain(init).collect::<Vec<_>>().join(", ");
-                call.warn(format!("Defaulted container \"{first}\" out of: {all}")).await?;
-            }
-            first.clone()
-        }
-    };
-    Ok(ContainerRef { namespace: namespace.to_owned(), pod: name(pod).to_owned(), container })
-}
-
-/// How a pod is doing: `Running`, `CrashLoopBackOff`, `Init:0/1`, `Terminating` …
-pub(super) fn status_word(pod: &Value) -> String {
-    let mut word = [text(pod, "/status/reason"), text(pod, "/status/phase")]
-        .into_iter()
-        .find(|word| !word.is_empty())
-        .unwrap_or("Unknown")
-        .to_owned();
-    let init = list(pod, "/status/initContainerStatuses");
-    let waiting_init = init.iter().position(|status| {
-        let done = status.pointer("/state/terminated").is_some()
-            && number(status, "/state/terminated/exitCode") == 0;
-        !done && !status["started"].as_bool().unwrap_or(false)
-    });
-    if let Some(at) = waiting_init {
-        word = match (status_of_state(&init[at]), text(&init[at], "/state/waiting/reason")) {
-            (Some(ended), _) => format!("Init:{ended}"),
-            (None, reason) if !["", "PodInitializing"].contains(&reason) => {
-                format!("Init:{reason}")
-            }
-            _ => format!("Init:{at}/{}", list(pod, "/spec/initContainers").len()),
-        };
+        requested
+    } else if containers.contains(&annotated) {
+        annotated
     } else {
-        let statuses = list(pod, "/status/containerStatuses");
-        for status in statuses.iter().rev() {
-            match (text(status, "/state/waiting/reason"), status_of_state(status)) {
-                ("", Some(ended)) => word = ended,
-                ("", None) => {}
-                (reason, _) => reason.clone_into(&mut word),
-            }
+        let Some(&first) = containers.first() else {
+            return Err(Halt::error(format!("pod {} has no container", name(pod))));
+        };
+        if containers.len() + init_containers.len() > 1 {
+            let choices = list_choices(&containers, &init_containers);
+            call.warn(format!("Defaulted container \"{first}\" out of: {choices}")).await?;
         }
-        let runs =
-            |status: &&Value| status.pointer("/state/running").is_some() && status["ready"] == true;
-        if word == "Completed" && statuses.iter().any(|status| runs(&status)) {
-            word = String::from(if holds(pod, "Ready") { "Running" } else { "NotReady" });
-        }
-    }
-    if !text(pod, "/metadata/deletionTimestamp").is_empty() {
-        word = String::from(if text(pod, "/status/reason") == "NodeLost" {
-            "Unknown"
-        } else {
-            "Terminating"
-        });
-    }
-    word
+        first
+    };
+
+    Ok(ContainerRef {
+        namespace: namespace.to_owned(),
+        pod: name(pod).to_owned(),
+        container: chosen.to_owned(),
+    })
 }
 
-/// How a terminated container ended; nothing where it is not terminated.
-fn status_of_state(status: &Value) -> Option<String> {
-    let ended = status.pointer("/state/terminated").filter(|ended| !ended.is_null())?;
-    Some(match (text(ended, "/reason"), number(ended, "/signal"), number(ended, "/exitCode")) {
-        ("", 0, code) => format!("ExitCode:{code}"),
-        ("", signal, _) => format!("Signal:{signal}"),
-        (reason, ..) => reason.to_owned(),
-    })
+fn container_names<'p>(pod: &'p Value, pointer: &str) -> Vec<&'p str> {
+    list(pod, pointer).iter().map(|spec| text(spec, "/name")).collect()
+}
+
+/// Lists containers like `redis, exporter, config (init)`.
+fn list_choices(containers: &[&str], init_containers: &[&str]) -> String {
+    let mut choices: Vec<String> = containers.iter().copied().map(String::from).collect();
+    choices.extend(init_containers.iter().map(|name| format!("{name} (init)")));
+    choices.join(", ")
+}
+
+/// Returns the pod's status as `kubectl get pods` shows it, such as `Running`, `CrashLoopBackOff`,
+/// `Init:0/1` or `Terminating`.
+pub(super) fn status_word(pod: &Value) -> String {
+    let is_being_deleted = !text(pod, "/metadata/deletionTimestamp").is_empty();
+    if is_being_deleted {
+        let is_node_lost = text(pod, "/status/reason") == "NodeLost";
+        return String::from(if is_node_lost { "Unknown" } else { "Terminating" });
+    }
+
+    if let Some(status) = init_status(pod) {
+        return status;
+    }
+
+    let containers = list(pod, "/status/containerStatuses");
+    let status = containers
+        .iter()
+        .find_map(waiting_or_termination_reason)
+        .unwrap_or_else(|| reason_or_phase(pod).to_owned());
+
+    // A pod has not completed while another of its containers still runs.
+    if status == "Completed" && containers.iter().any(is_running_and_ready) {
+        return String::from(if holds(pod, "Ready") { "Running" } else { "NotReady" });
+    }
+    status
+}
+
+fn reason_or_phase(pod: &Value) -> &str {
+    match (text(pod, "/status/reason"), text(pod, "/status/phase")) {
+        ("", "") => "Unknown",
+        ("", phase) => phase,
+        (reason, _) => reason,
+    }
+}
+
+/// Returns a status such as `Init:0/1` or `Init:Error`, or `None` if the pod is not waiting for an
+/// init container.
+fn init_status(pod: &Value) -> Option<String> {
+    let statuses = list(pod, "/status/initContainerStatuses");
+    let index = statuses.iter().position(blocks_initialization)?;
+    let blocking = &statuses[index];
+
+    if let Some(reason) = termination_reason(blocking) {
+        return Some(format!("Init:{reason}"));
+    }
+    match text(blocking, "/state/waiting/reason") {
+        "" | "PodInitializing" => {
+            Some(format!("Init:{index}/{}", list(pod, "/spec/initContainers").len()))
+        }
+        reason => Some(format!("Init:{reason}")),
+    }
+}
+
+/// Whether an init container has neither succeeded nor, like a sidecar, counts as started.
+fn blocks_initialization(status: &Value) -> bool {
+    let has_succeeded = status.pointer("/state/terminated").is_some()
+        && number(status, "/state/terminated/exitCode") == 0;
+    let has_started = status["started"].as_bool().unwrap_or(false);
+    !has_succeeded && !has_started
+}
+
+fn is_running_and_ready(status: &Value) -> bool {
+    status.pointer("/state/running").is_some() && status["ready"] == true
+}
+
+fn waiting_or_termination_reason(status: &Value) -> Option<String> {
+    match text(status, "/state/waiting/reason") {
+        "" => termination_reason(status),
+        reason => Some(reason.to_owned()),
+    }
+}
+
+/// Returns why a container terminated, or `None` if it has not.
+fn termination_reason(status: &Value) -> Option<String> {
+    let terminated = status.pointer("/state/terminated").filter(|state| !state.is_null())?;
+    let reason = text(terminated, "/reason");
+    let signal = number(terminated, "/signal");
+
+    if !reason.is_empty() {
+        Some(reason.to_owned())
+    } else if signal != 0 {
+        Some(format!("Signal:{signal}"))
+    } else {
+        Some(format!("ExitCode:{}", number(terminated, "/exitCode")))
+    }
 }
 
 #[cfg(test)]

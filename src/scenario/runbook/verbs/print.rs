@@ -1,15 +1,16 @@
-//! The forms of `-o`: JSON, YAML, names and JSONPath. Tables are elsewhere.
+//! The output formats of `kubectl get -o`: JSON, YAML, names and JSONPath. The `table` module
+//! renders tables.
 
 use super::{Halt, jsonpath::Template, select::Found, yaml};
 use serde::Serialize;
 use serde_json::{Value, json, ser::PrettyFormatter};
 
-/// What `-o` asks for.
+/// The output format that `-o` asks for.
 #[derive(Debug)]
 pub(super) enum Form {
-    /// A table; with more columns.
+    /// A table, which is the default.
     Table {
-        /// `-o wide`.
+        /// Whether to show the extra columns of `-o wide`.
         wide: bool,
     },
     /// `-o json`.
@@ -18,12 +19,12 @@ pub(super) enum Form {
     Yaml,
     /// `-o name`.
     Name,
-    /// `-o jsonpath=…`: its text and what was read of it.
+    /// `-o jsonpath=…`: the template's text, and the parsed template.
     Path(String, Template),
 }
 
 impl Form {
-    /// Reads the value of `-o`.
+    /// Parses the value of `-o`.
     pub(super) fn parse(output: Option<&str>) -> Result<Self, Halt> {
         match output {
             None | Some("") => Ok(Self::Table { wide: false }),
@@ -31,56 +32,74 @@ impl Form {
             Some("json") => Ok(Self::Json),
             Some("yaml") => Ok(Self::Yaml),
             Some("name") => Ok(Self::Name),
-            Some(other) => {
-                let Some(text) = other.strip_prefix("jsonpath=") else {
-                    let what = format!("-o {}", other.split('=').next().unwrap_or(other));
-                    return Err(Halt::NotCarriedOut {
-                        what,
-                        instead: String::from("it prints json, yaml, name, wide and jsonpath=…"),
-                    });
-                };
-                let template = Template::parse(text).map_err(|error| {
-                    Halt::error(format!("error parsing jsonpath {text}, {error}"))
-                })?;
-                Ok(Self::Path(text.to_owned(), template))
-            }
+            Some(other) => match other.strip_prefix("jsonpath=") {
+                Some(source) => Self::parse_jsonpath(source),
+                None => Err(Halt::NotCarriedOut {
+                    what: format!("-o {}", other.split('=').next().unwrap_or(other)),
+                    instead: String::from("it prints json, yaml, name, wide and jsonpath=…"),
+                }),
+            },
         }
     }
 
-    /// The text of the objects in this form; `single` where one was asked for by name. Nothing for
-    /// a table.
-    pub(super) fn written(&self, found: &[Found], single: bool) -> Result<Option<String>, Halt> {
-        let whole = || match found {
-            [one] if single => one.object.clone(),
-            several => {
-                let items: Vec<_> = several.iter().map(|found| found.object.clone()).collect();
-                json!({ "apiVersion": "v1", "items": items, "kind": "List", "metadata": { "resourceVersion": "" } })
+    fn parse_jsonpath(source: &str) -> Result<Self, Halt> {
+        let template = Template::parse(source)
+            .map_err(|error| Halt::error(format!("error parsing jsonpath {source}, {error}")))?;
+        Ok(Self::Path(source.to_owned(), template))
+    }
+
+    /// Renders the objects in this format. Returns `None` if the format is a table.
+    ///
+    /// `names_one_object` is whether the command line asked for exactly one object by name.
+    pub(super) fn written(
+        &self,
+        objects: &[Found],
+        names_one_object: bool,
+    ) -> Result<Option<String>, Halt> {
+        let document = || object_or_list(objects, names_one_object);
+        let text = match self {
+            Self::Table { .. } => return Ok(None),
+            Self::Json => pretty(&document()),
+            Self::Yaml => yaml::written(&document()),
+            Self::Name => objects.iter().map(|live| live.label() + "\n").collect(),
+            Self::Path(source, template) => {
+                template.render(&document()).map_err(|error| jsonpath_error(source, &error))?
             }
         };
-        Ok(match self {
-            Self::Table { .. } => None,
-            Self::Json => Some(pretty(&whole())),
-            Self::Yaml => Some(yaml::written(&whole())),
-            Self::Name => Some(found.iter().map(|found| found.label() + "\n").collect()),
-            Self::Path(text, template) => Some(template.render(&whole()).map_err(|error| {
-                Halt::error(format!(
-                    "error executing jsonpath \"{text}\": Error executing template: {error}. The \
-                     template was:\n\t{text}"
-                ))
-            })?),
-        })
+        Ok(Some(text))
     }
 }
 
-/// JSON with four blanks a level, as `kubectl` prints it.
+/// Returns the object itself if it was asked for by name, and otherwise a `List` of the objects.
+fn object_or_list(objects: &[Found], names_one_object: bool) -> Value {
+    if names_one_object && let [only] = objects {
+        return only.object.clone();
+    }
+
+    let items: Vec<_> = objects.iter().map(|live| live.object.clone()).collect();
+    json!({
+        "apiVersion": "v1",
+        "items": items,
+        "kind": "List",
+        "metadata": { "resourceVersion": "" },
+    })
+}
+
+fn jsonpath_error(source: &str, error: &str) -> Halt {
+    Halt::error(format!(
+        "error executing jsonpath \"{source}\": Error executing template: {error}. The template \
+         was:\n\t{source}"
+    ))
+}
+
+/// Formats JSON with an indent of four spaces, as `kubectl` does.
 pub(super) fn pretty(value: &Value) -> String {
     let mut bytes = Vec::new();
     let mut serializer =
         serde_json::Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(b"    "));
     match value.serialize(&mut serializer) {
         Ok(()) => String::from_utf8_lossy(&bytes).into_owned() + "\n",
-        // A JSON value in memory can always be written; should it not, its short form says the
-        // same.
+        // Serializing a `Value` into memory cannot fail. If it did, the compact form is equivalent.
         Err(_) => value.to_string(),
     }
 }

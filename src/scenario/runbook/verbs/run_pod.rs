@@ -1,5 +1,5 @@
-//! `kubectl run`: a bare pod for one command, whose output is shown and which is taken away again
-//! with `--rm`.
+//! `kubectl run`: creates a bare pod for one command. It can print the command's output, and with
+//! `--rm` it deletes the pod afterwards.
 
 use super::{
     Call, Halt,
@@ -10,6 +10,7 @@ use super::{
     exec::ended,
     flags::Args,
     kinds,
+    pods::status_word,
     select::Found,
 };
 use crate::{
@@ -17,19 +18,25 @@ use crate::{
     manifest::{Object, ObjectKey, Place},
     targets::ContainerRef,
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Makes the pod; with `-i` or `--attach` shows its output. Its standard input is empty: a runbook
-/// types nothing.
+/// The default of `--pod-running-timeout`.
+const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Creates the pod. With `-i`, `-t` or `--attach`, also prints its output. The pod's standard input
+/// is empty, because a runbook is not interactive.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let attach = args.is("attach", args.is("stdin", false)? || args.is("tty", false)?)?;
-    if args.is("rm", false)? && !attach {
+    let is_interactive = args.is("stdin", false)? || args.is("tty", false)?;
+    let attach = args.is("attach", is_interactive)?;
+    let remove = args.is("rm", false)?;
+    if remove && !attach {
         return Err(Halt::error("--rm should only be used for attached containers"));
     }
     let [name] = args.words.as_slice() else { return Err(Halt::error("NAME is required for run")) };
     let image =
         args.one("image").ok_or_else(|| Halt::error("required flag(s) \"image\" not set"))?;
+
     let resource = kinds::one("pod")?;
     let key = resource.key(args.namespace(), name);
     if call.target.get(&key).await?.is_some() {
@@ -37,130 +44,178 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
             "Error from server (AlreadyExists): pods \"{name}\" already exists"
         )));
     }
+
     let place = Place::of_file(format!("kubectl run {name}"));
-    let object = Object::made(pod(&args, &key, image)?, place);
-    let applied = call.target.apply(&[object]).await?;
+    let pod = Object::made(pod_manifest(&args, &key, image)?, place);
+    let applied = call.target.apply(&[pod]).await?;
     apply::say_remarks(call, applied).await?;
     if !attach {
         return call.line(format!("pod/{name} created")).await;
     }
-    let shown = show(call, &args, &key).await;
-    if args.is("rm", false)?
-        && let Some(object) = call.target.get(&key).await?
-    {
+
+    // The pod is removed even if its command fails.
+    let result = attach_to_pod(call, &args, &key).await;
+    if remove && let Some(object) = call.target.get(&key).await? {
         call.target.delete(&key, None).await?;
         if !args.is("quiet", false)? {
             call.line(format!("pod \"{name}\" deleted")).await?;
         }
         gone(call, &Found { resource, object }, A_WEEK).await?;
     }
-    shown
+    result
 }
 
-fn pod(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, Halt> {
-    let mut container = Map::new();
-    container.insert(String::from("name"), json!(key.name));
-    container.insert(String::from("image"), json!(image));
-    if let Some(command) = args.command.as_ref().filter(|command| !command.is_empty()) {
-        let field = if args.is("command", false)? { "command" } else { "args" };
-        container.insert(String::from(field), json!(command));
-    }
-    let pair =
-        |text: &str| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let env: Option<Vec<_>> = args.all("env").map(pair).collect();
-    let env = env.ok_or_else(|| Halt::error("--env wants NAME=VALUE"))?;
-    if !env.is_empty() {
-        container.insert(
-            String::from("env"),
-            env.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect(),
-        );
-    }
-    if let Some(port) = args.number("port")? {
-        container.insert(String::from("ports"), json!([{ "containerPort": port }]));
-    }
-    if let Some(policy) = args.one("image-pull-policy") {
-        container.insert(String::from("imagePullPolicy"), json!(policy));
-    }
-    let labels: Option<BTreeMap<_, _>> = match args.one("labels") {
-        None => Some(BTreeMap::from([(String::from("run"), key.name.clone())])),
-        Some(labels) => labels.split(',').map(pair).collect(),
-    };
-    let labels = labels.ok_or_else(|| Halt::error("--labels wants KEY=VALUE,…"))?;
+fn pod_manifest(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, Halt> {
+    let container = container_spec(args, &key.name, image)?;
+    let labels = pod_labels(args, &key.name)?;
+    let restart_policy = args.one("restart").unwrap_or("Always");
     Ok(json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": { "name": key.name, "namespace": key.namespace, "labels": labels },
-        "spec": { "containers": [container], "restartPolicy": args.one("restart").unwrap_or("Always") },
+        "spec": { "containers": [container], "restartPolicy": restart_policy },
     }))
 }
 
-/// Waits for the end of the container's first process, shows what it wrote, and ends as it ended
-/// unless it is started again.
-async fn show(call: &Call, args: &Args, key: &ObjectKey) -> Result<(), Halt> {
-    let limit = args.time("pod-running-timeout")?.unwrap_or(Duration::from_secs(60));
-    let begun = |status: &Value| {
-        status.pointer("/state/running").is_some() || ended_state(status).is_some()
+fn container_spec(args: &Args, name: &str, image: &str) -> Result<Value, Halt> {
+    let mut container = json!({ "name": name, "image": image });
+
+    if let Some(command) = args.command.as_ref().filter(|command| !command.is_empty()) {
+        let field = if args.is("command", false)? { "command" } else { "args" };
+        container[field] = json!(command);
+    }
+
+    let mut env = Vec::new();
+    for assignment in args.all("env") {
+        let Some((variable, value)) = assignment.split_once('=') else {
+            return Err(Halt::error("--env wants NAME=VALUE"));
+        };
+        env.push(json!({ "name": variable, "value": value }));
+    }
+    if !env.is_empty() {
+        container["env"] = Value::Array(env);
+    }
+
+    if let Some(port) = args.number("port")? {
+        container["ports"] = json!([{ "containerPort": port }]);
+    }
+    if let Some(policy) = args.one("image-pull-policy") {
+        container["imagePullPolicy"] = json!(policy);
+    }
+    Ok(container)
+}
+
+/// Returns the labels of `--labels`, or `run=NAME` if that flag is not given.
+fn pod_labels(args: &Args, name: &str) -> Result<BTreeMap<String, String>, Halt> {
+    let Some(assignments) = args.one("labels") else {
+        return Ok(BTreeMap::from([(String::from("run"), name.to_owned())]));
     };
-    status(call, key, limit, "to run", begun).await?;
-    let status_at_end =
-        status(call, key, A_WEEK, "to end", |status| ended_state(status).is_some()).await?;
+
+    let mut labels = BTreeMap::new();
+    for assignment in assignments.split(',') {
+        let Some((key, value)) = assignment.split_once('=') else {
+            return Err(Halt::error("--labels wants KEY=VALUE,…"));
+        };
+        labels.insert(key.to_owned(), value.to_owned());
+    }
+    Ok(labels)
+}
+
+/// Waits until the container has terminated for the first time, and prints its log. Fails with the
+/// container's exit code, unless the restart policy is `Always`.
+async fn attach_to_pod(call: &Call, args: &Args, key: &ObjectKey) -> Result<(), Halt> {
+    let timeout = args.time("pod-running-timeout")?.unwrap_or(DEFAULT_START_TIMEOUT);
+    wait_for_status(call, key, timeout, "to run", has_started).await?;
+    let status_at_end = wait_for_status(call, key, A_WEEK, "to end", has_terminated).await?;
+
+    let log = terminated_log(call, key, &status_at_end, timeout).await?;
+    call.out(log).await?;
+
+    let Some(terminated) = terminated_state(&status_at_end) else { return Ok(()) };
+    let code = number(terminated, "/exitCode");
+    let reports_failure = matches!(args.one("restart"), Some("Never" | "OnFailure"));
+    if code == 0 || !reports_failure {
+        return Ok(());
+    }
+
+    let reason = text(terminated, "/reason");
+    call.warn(format!("pod {}/{} terminated ({reason})", key.namespace, key.name)).await?;
+    ended(i32::try_from(code).unwrap_or(i32::MAX)).map_err(|error| Halt::Silent(error.code()))
+}
+
+/// Returns the log of the process whose termination `status_at_end` shows. The container may have
+/// been restarted since.
+async fn terminated_log(
+    call: &Call,
+    key: &ObjectKey,
+    status_at_end: &Value,
+    timeout: Duration,
+) -> Result<Vec<u8>, Halt> {
     let container = ContainerRef {
         namespace: key.namespace.clone(),
         pod: key.name.clone(),
         container: key.name.clone(),
     };
-    let restarts = |status: &Value| number(status, "/restartCount");
     let previous = status_at_end.pointer("/state/terminated").is_none();
     let mut log = call.target.logs(&container, previous).await?;
-    // Where it was started again meanwhile, that was the log of the wrong process.
-    let now = status(call, key, limit, "to be there", |_| true).await?;
-    if !previous && restarts(&now) > restarts(&status_at_end) {
+
+    // If the container was restarted in the meantime, we have read the log of the new process.
+    let status_now = wait_for_status(call, key, timeout, "to be there", |_| true).await?;
+    let was_restarted =
+        number(&status_now, "/restartCount") > number(status_at_end, "/restartCount");
+    if !previous && was_restarted {
         log = call.target.logs(&container, true).await?;
     }
-    call.out(log).await?;
-    let code = ended_state(&status_at_end).map_or(0, |ended| number(ended, "/exitCode"));
-    if matches!(args.one("restart"), Some("Never" | "OnFailure")) && code != 0 {
-        let reason = ended_state(&status_at_end).map_or("", |ended| text(ended, "/reason"));
-        call.warn(format!("pod {}/{} terminated ({reason})", key.namespace, key.name)).await?;
-        return match ended(i32::try_from(code).unwrap_or(i32::MAX)) {
-            Err(Halt::Command(code)) => Err(Halt::Silent(code)),
-            other => other,
-        };
-    }
-    Ok(())
+    Ok(log)
 }
 
-fn ended_state(status: &Value) -> Option<&Value> {
-    ["/state/terminated", "/lastState/terminated"]
-        .iter()
-        .find_map(|pointer| status.pointer(pointer))
-        .filter(|ended| !ended.is_null())
+fn has_started(status: &Value) -> bool {
+    status.pointer("/state/running").is_some() || has_terminated(status)
 }
 
-/// The container's status once it is as wanted.
-async fn status(
+fn has_terminated(status: &Value) -> bool {
+    terminated_state(status).is_some()
+}
+
+/// Returns the details of the container's current or last termination, if it has had one.
+fn terminated_state(status: &Value) -> Option<&Value> {
+    status
+        .pointer("/state/terminated")
+        .or_else(|| status.pointer("/lastState/terminated"))
+        .filter(|state| !state.is_null())
+}
+
+/// Waits until the status of the pod's container meets the condition, and returns that status.
+/// `goal` describes the condition, as in "to run".
+async fn wait_for_status(
     call: &Call,
     key: &ObjectKey,
-    limit: Duration,
-    what: &str,
-    wanted: impl Fn(&Value) -> bool,
+    timeout: Duration,
+    goal: &str,
+    condition: fn(&Value) -> bool,
 ) -> Result<Value, Halt> {
-    let wanted = &wanted;
-    let look = || async move {
-        let pod = call.target.get(key).await?.ok_or_else(|| Halt::not_found("pods", &key.name))?;
-        let status = list(&pod, "/status/containerStatuses").first().cloned().unwrap_or_default();
-        let seen = format!(
-            "{} {}",
-            super::pods::status_word(&pod),
-            text(&status, "/state/waiting/message")
-        );
-        Ok::<_, Halt>(if wanted(&status) { Look::Ready(status) } else { Look::NotYet(seen) })
-    };
-    match Until::within(limit).on(call.target.changes()).met(format!("{key} {what}"), look).await {
+    let poll = || poll_status(call, key, condition);
+    let until = Until::within(timeout).on(call.target.changes());
+    match until.met(format!("{key} {goal}"), poll).await {
         Err(Halt::TimedOut(timed_out)) => {
             call.warn(format!("redis-conformance: last result: {}", timed_out.last)).await?;
             Err(Halt::error("timed out waiting for the condition"))
         }
         other => other,
     }
+}
+
+async fn poll_status(
+    call: &Call,
+    key: &ObjectKey,
+    condition: fn(&Value) -> bool,
+) -> Result<Look<Value>, Halt> {
+    let pod = call.target.get(key).await?.ok_or_else(|| Halt::not_found("pods", &key.name))?;
+    let status = list(&pod, "/status/containerStatuses").first().cloned().unwrap_or_default();
+    if condition(&status) {
+        return Ok(Look::Ready(status));
+    }
+
+    let waiting_message = text(&status, "/state/waiting/message");
+    Ok(Look::NotYet(format!("{} {waiting_message}", status_word(&pod))))
 }

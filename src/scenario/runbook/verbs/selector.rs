@@ -1,4 +1,4 @@
-//! Which objects a selector takes: `-l app=redis,tier in (a,b)`,
+//! Parses and evaluates label and field selectors, such as `-l app=redis,tier in (a,b)` and
 //! `--field-selector status.phase=Running`.
 
 use super::{
@@ -7,84 +7,109 @@ use super::{
 };
 use serde_json::Value;
 
-/// One condition on a label or field: that it is there, and has one of the values where some are
-/// named; or that this is not so.
+/// A list of requirements that must all hold. An empty selector matches every object.
 #[derive(Debug)]
-struct Condition {
-    key: String,
-    values: Option<Vec<String>>,
-    is_so: bool,
-}
-
-/// Conditions that must all hold; none takes everything.
-#[derive(Debug)]
-pub(super) struct Selector(Vec<Condition>);
+pub(super) struct Selector(Vec<SelectorRequirement>);
 
 impl Selector {
-    /// Reads `-l`.
-    pub(super) fn labels(words: &str) -> Result<Self, Halt> {
-        let parts = split(words).into_iter().map(str::trim).filter(|part| !part.is_empty());
-        parts
-            .map(condition)
-            .collect::<Option<_>>()
-            .map(Self)
-            .ok_or_else(|| Halt::error(format!("unable to parse requirement: {words}")))
+    /// Parses the value of `-l` or `--field-selector`.
+    pub(super) fn labels(selector: &str) -> Result<Self, Halt> {
+        let requirements = split_requirements(selector)
+            .into_iter()
+            .map(str::trim)
+            .filter(|part| !part.is_empty())
+            .map(SelectorRequirement::parse)
+            .collect::<Option<Vec<_>>>()
+            .ok_or_else(|| Halt::error(format!("unable to parse requirement: {selector}")))?;
+        Ok(Self(requirements))
     }
 
-    /// Whether an object's labels satisfy it.
+    /// Whether the object's labels satisfy the selector.
     pub(super) fn takes(&self, object: &Value) -> bool {
         let labels = texts(object, "/metadata/labels");
-        self.holds(|key| labels.get(key).cloned())
+        self.is_met_by(|key| labels.get(key).cloned())
     }
 
-    /// Whether an object's fields do: keys are dotted paths.
+    /// Whether the object's fields satisfy the selector, whose keys are read as dotted paths.
     pub(super) fn takes_fields(&self, object: &Value) -> bool {
-        self.holds(|key| Some(text(object, &format!("/{}", key.replace('.', "/"))).to_owned()))
+        self.is_met_by(|key| {
+            let pointer = format!("/{}", key.replace('.', "/"));
+            Some(text(object, &pointer).to_owned())
+        })
     }
 
-    fn holds(&self, find: impl Fn(&str) -> Option<String>) -> bool {
-        self.0.iter().all(|Condition { key, values, is_so }| {
-            find(key)
-                .is_some_and(|value| values.as_ref().is_none_or(|values| values.contains(&value)))
-                == *is_so
-        })
+    fn is_met_by(&self, value_of: impl Fn(&str) -> Option<String>) -> bool {
+        self.0.iter().all(|requirement| requirement.accepts(value_of(&requirement.key)))
     }
 }
 
-/// Splits at commas outside parentheses.
-fn split(words: &str) -> Vec<&str> {
-    let mut depth = 0_i32;
-    words
-        .split(|letter| {
-            depth += i32::from(letter == '(') - i32::from(letter == ')');
-            letter == ',' && depth == 0
-        })
-        .collect()
+/// One requirement on a label or a field, such as `app=redis` or `!tier`.
+#[derive(Debug)]
+struct SelectorRequirement {
+    key: String,
+    /// The key must have one of these values. `None` if it only has to exist.
+    values: Option<Vec<String>>,
+    /// Whether the result is inverted, as by `!=`, `notin` and `!key`.
+    is_negated: bool,
 }
 
-fn condition(part: &str) -> Option<Condition> {
-    let known = |key: &str| {
+impl SelectorRequirement {
+    /// Returns `None` if the syntax is invalid.
+    fn parse(part: &str) -> Option<Self> {
+        if let Some((key, set)) = part.split_once(" notin ") {
+            Self::new(key, Some(parse_set(set)?)).map(Self::negated)
+        } else if let Some((key, set)) = part.split_once(" in ") {
+            Self::new(key, Some(parse_set(set)?))
+        } else if let Some((key, value)) = part.split_once("!=") {
+            Self::new(key, Some(vec![value.trim().to_owned()])).map(Self::negated)
+        } else if let Some((key, value)) = part.split_once("==").or_else(|| part.split_once('=')) {
+            Self::new(key, Some(vec![value.trim().to_owned()]))
+        } else if let Some(key) = part.strip_prefix('!') {
+            Self::new(key, None).map(Self::negated)
+        } else {
+            Self::new(part, None)
+        }
+    }
+
+    /// Returns `None` if the key is invalid.
+    fn new(key: &str, values: Option<Vec<String>>) -> Option<Self> {
         let key = key.trim();
-        (!key.is_empty()
-            && key.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter)))
-        .then(|| key.to_owned())
+        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_./".contains(letter);
+        if key.is_empty() || !key.chars().all(is_allowed) {
+            return None;
+        }
+        Some(Self { key: key.to_owned(), values, is_negated: false })
+    }
+
+    fn negated(self) -> Self {
+        Self { is_negated: true, ..self }
+    }
+
+    /// Whether the requirement holds for this value. `None` means that the object lacks the key.
+    fn accepts(&self, value: Option<String>) -> bool {
+        let is_match = match (value, &self.values) {
+            (None, _) => false,
+            (Some(_), None) => true,
+            (Some(value), Some(values)) => values.contains(&value),
+        };
+        is_match != self.is_negated
+    }
+}
+
+/// Splits a selector at the commas that are outside parentheses.
+fn split_requirements(selector: &str) -> Vec<&str> {
+    let mut depth = 0_i32;
+    let is_separator = |letter: char| {
+        depth += i32::from(letter == '(') - i32::from(letter == ')');
+        letter == ',' && depth == 0
     };
-    let set = |values: &str| {
-        let values = values.trim().strip_prefix('(')?.strip_suffix(')')?;
-        Some(values.split(',').map(|value| value.trim().to_owned()).collect())
-    };
-    let (key, values, is_so) = if let Some((key, values)) = part.split_once(" notin ") {
-        (key, Some(set(values)?), false)
-    } else if let Some((key, values)) = part.split_once(" in ") {
-        (key, Some(set(values)?), true)
-    } else if let Some((key, value)) = part.split_once("!=") {
-        (key, Some(vec![value.trim().to_owned()]), false)
-    } else if let Some((key, value)) = part.split_once("==").or_else(|| part.split_once('=')) {
-        (key, Some(vec![value.trim().to_owned()]), true)
-    } else {
-        part.strip_prefix('!').map_or((part, None, true), |key| (key, None, false))
-    };
-    Some(Condition { key: known(key)?, values, is_so })
+    selector.split(is_separator).collect()
+}
+
+/// Parses `(a, b)`. Returns `None` if a parenthesis is missing.
+fn parse_set(set: &str) -> Option<Vec<String>> {
+    let values = set.trim().strip_prefix('(')?.strip_suffix(')')?;
+    Some(values.split(',').map(|value| value.trim().to_owned()).collect())
 }
 
 #[cfg(test)]

@@ -1,15 +1,19 @@
-//! The tables of `get`: the columns that `kubectl` shows for a kind, set in blanks.
+//! Renders the tables of `kubectl get`, with the columns that `kubectl` shows for each kind.
 
 use super::{
-    access::{holds, list, name, namespace, number, or_none, text, texts},
+    access::{holds, list, name, namespace, number, or_none, pairs, text, texts},
     age,
+    jsonpath::printed,
     pods::status_word,
     select::Found,
 };
 use crate::targets::status::{ContainerKind, ContainerStatus};
 use serde_json::Value;
 
-/// A table of objects of one kind.
+/// The cells of one object, each as the header of its column and its text.
+type Cells = Vec<(&'static str, String)>;
+
+/// The options for a table of objects of one kind.
 pub(super) struct Look {
     /// `-o wide`.
     pub(super) wide: bool,
@@ -19,241 +23,300 @@ pub(super) struct Look {
     pub(super) bare: bool,
     /// `--show-labels`.
     pub(super) labels: bool,
-    /// Names have their kind before them: several kinds are shown.
+    /// Whether names are prefixed with their kind, because the output has several kinds.
     pub(super) kinds: bool,
 }
 
 impl Look {
-    /// The table's text.
-    pub(super) fn written(&self, found: &[Found]) -> String {
-        let rows: Vec<_> = found.iter().map(|found| self.row(found)).collect();
-        let header: Option<Vec<String>> =
-            rows.first().map(|row| row.iter().map(|(header, _)| (*header).to_owned()).collect());
-        let cells = rows.iter().map(|row| row.iter().map(|(_, cell)| cell.clone()).collect());
-        aligned(&header.filter(|_| !self.bare).into_iter().chain(cells).collect::<Vec<_>>())
+    /// Renders a table with one row for each object.
+    pub(super) fn written(&self, objects: &[Found]) -> String {
+        let rows: Vec<Cells> = objects.iter().map(|selected| self.row(selected)).collect();
+
+        let mut lines: Vec<Vec<String>> = Vec::new();
+        if !self.bare
+            && let Some(first_row) = rows.first()
+        {
+            lines.push(first_row.iter().map(|(header, _)| (*header).to_owned()).collect());
+        }
+        for row in rows {
+            lines.push(row.into_iter().map(|(_, cell)| cell).collect());
+        }
+        aligned(&lines)
     }
 
-    fn row(&self, found: &Found) -> Vec<(&'static str, String)> {
-        let object = &found.object;
-        let mut row = columns(found.resource.kind, object, self.wide);
+    fn row(&self, selected: &Found) -> Cells {
+        let object = &selected.object;
+        let mut row = cells_of(selected.resource.kind, object, self.wide);
+
         if self.kinds
-            && let Some((_, shown)) = row.iter_mut().find(|(_, cell)| cell == name(object))
+            && let Some((_, name_cell)) = row.iter_mut().find(|(_, cell)| cell == name(object))
         {
-            *shown = found.label();
+            *name_cell = selected.label();
         }
         if self.namespaces {
             row.insert(0, ("NAMESPACE", namespace(object).to_owned()));
         }
         if self.labels {
-            row.push(("LABELS", super::access::pairs(&texts(object, "/metadata/labels"), ",")));
+            row.push(("LABELS", pairs(&texts(object, "/metadata/labels"), ",")));
         }
         row
     }
 }
 
-/// Rows with every column as wide as its widest cell and three blanks between.
+/// Joins rows into text. Each column is as wide as its widest cell, and three spaces separate the
+/// columns.
 pub(super) fn aligned(rows: &[Vec<String>]) -> String {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
-    let width = |column: usize| {
-        rows.iter()
-            .filter_map(|row| row.get(column))
-            .map(|cell| cell.chars().count())
-            .max()
-            .unwrap_or_default()
-    };
-    let widths: Vec<_> = (0..columns).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let cells: Vec<_> =
+    let column_count = rows.iter().map(Vec::len).max().unwrap_or_default();
+    let widths: Vec<usize> = (0..column_count).map(|column| column_width(rows, column)).collect();
+
+    let mut table = String::new();
+    for row in rows {
+        let padded: Vec<_> =
             row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        cells.join("   ").trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
+        table.push_str(padded.join("   ").trim_end());
+        table.push('\n');
+    }
+    table
 }
 
-/// The columns of an object, each with its header.
-fn columns(kind: &str, object: &Value, wide: bool) -> Vec<(&'static str, String)> {
-    let at = |pointer: &str| text(object, pointer).to_owned();
-    let count = |pointer: &str| number(object, pointer).to_string();
-    let replicas = || object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
-    let size = |pointer: &str| {
-        object
-            .pointer(pointer)
-            .and_then(Value::as_object)
-            .map_or(0, serde_json::Map::len)
-            .to_string()
-    };
-    let plain = |pointer: &str| {
-        object.pointer(pointer).map_or_else(|| String::from("N/A"), super::jsonpath::printed)
-    };
-    let shown = |pointer: &str| or_none(text(object, pointer)).to_owned();
-    let ready = || format!("{}/{}", number(object, "/status/readyReplicas"), replicas());
-    let mut row = vec![("NAME", name(object).to_owned())];
-    match kind {
-        "Pod" => {
-            let statuses = ContainerStatus::lasting(object);
-            let sidecars =
-                statuses.clone().filter(|status| status.kind == ContainerKind::Sidecar).count();
-            let ready = format!(
-                "{}/{}",
-                statuses.filter(|status| status.ready).count(),
-                list(object, "/spec/containers").len() + sidecars
-            );
-            row.extend([
-                ("READY", ready),
-                ("STATUS", status_word(object)),
-                ("RESTARTS", restarts(object)),
-            ]);
-        }
-        "Deployment" => row.extend([
-            ("READY", ready()),
-            ("UP-TO-DATE", count("/status/updatedReplicas")),
-            ("AVAILABLE", count("/status/availableReplicas")),
-        ]),
-        "StatefulSet" => row.push(("READY", ready())),
-        "ReplicaSet" => row.extend([
-            ("DESIRED", replicas().to_string()),
-            ("CURRENT", count("/status/replicas")),
-            ("READY", count("/status/readyReplicas")),
-        ]),
-        "Service" => {
-            let ports: Vec<_> = list(object, "/spec/ports").iter().map(port).collect();
-            row.extend([("TYPE", at("/spec/type")), ("CLUSTER-IP", shown("/spec/clusterIP"))]);
-            row.extend([
-                ("EXTERNAL-IP", String::from("<none>")),
-                ("PORT(S)", or_none(&ports.join(",")).to_owned()),
-            ]);
-        }
-        "Endpoints" => row.push(("ENDPOINTS", endpoints(object))),
-        "PersistentVolumeClaim" => row.extend([
-            ("STATUS", at("/status/phase")),
-            ("VOLUME", at("/spec/volumeName")),
-            ("CAPACITY", at("/status/capacity/storage")),
-            ("ACCESS MODES", modes(list(object, "/status/accessModes"))),
-            ("STORAGECLASS", at("/spec/storageClassName")),
-        ]),
-        "PersistentVolume" => {
-            let claim = format!(
-                "{}/{}",
-                text(object, "/spec/claimRef/namespace"),
-                text(object, "/spec/claimRef/name")
-            );
-            row.extend([
-                ("CAPACITY", at("/spec/capacity/storage")),
-                ("ACCESS MODES", modes(list(object, "/spec/accessModes"))),
-                ("RECLAIM POLICY", at("/spec/persistentVolumeReclaimPolicy")),
-                ("STATUS", at("/status/phase")),
-                ("CLAIM", claim.trim_matches('/').to_owned()),
-                ("STORAGECLASS", at("/spec/storageClassName")),
-            ]);
-        }
-        "StorageClass" => {
-            if text(object, "/metadata/annotations/storageclass.kubernetes.io~1is-default-class")
-                == "true"
-            {
-                row[0].1.push_str(" (default)");
-            }
-            row.extend([
-                ("PROVISIONER", at("/provisioner")),
-                ("RECLAIMPOLICY", at("/reclaimPolicy")),
-            ]);
-            let expands = (object["allowVolumeExpansion"] == true).to_string();
-            row.extend([
-                ("VOLUMEBINDINGMODE", at("/volumeBindingMode")),
-                ("ALLOWVOLUMEEXPANSION", expands),
-            ]);
-        }
-        "ConfigMap" => row.push(("DATA", size("/data"))),
-        "Secret" => row.extend([("TYPE", at("/type")), ("DATA", size("/data"))]),
-        "Namespace" => row.push(("STATUS", at("/status/phase"))),
-        "Node" => row.push((
-            "STATUS",
-            String::from(if holds(object, "Ready") { "Ready" } else { "NotReady" }),
-        )),
-        "PodDisruptionBudget" => row.extend([
-            ("MIN AVAILABLE", plain("/spec/minAvailable")),
-            ("MAX UNAVAILABLE", plain("/spec/maxUnavailable")),
-            ("ALLOWED DISRUPTIONS", count("/status/disruptionsAllowed")),
-        ]),
-        "NetworkPolicy" => row.push((
-            "POD-SELECTOR",
-            super::access::pairs(&texts(object, "/spec/podSelector/matchLabels"), ","),
-        )),
-        "Event" => {
-            let times = ["/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"];
-            let last = times
-                .iter()
-                .map(|pointer| text(object, pointer))
-                .find(|time| !time.is_empty())
-                .unwrap_or_default();
-            let about = format!(
-                "{}/{}",
-                text(object, "/involvedObject/kind").to_lowercase(),
-                text(object, "/involvedObject/name")
-            );
-            let message = text(object, "/message").trim().to_owned();
-            row = vec![
-                ("LAST SEEN", age::since(last)),
-                ("TYPE", at("/type")),
-                ("REASON", at("/reason")),
-            ];
-            row.extend([("OBJECT", about), ("MESSAGE", message)]);
-            return row;
-        }
-        _ => {}
+fn column_width(rows: &[Vec<String>], column: usize) -> usize {
+    let cells = rows.iter().filter_map(|row| row.get(column));
+    cells.map(|cell| cell.chars().count()).max().unwrap_or_default()
+}
+
+/// Returns all cells that `kubectl` shows for an object of this kind.
+fn cells_of(kind: &str, object: &Value, wide: bool) -> Cells {
+    // Only events have no columns for name and age.
+    if kind == "Event" {
+        return event_cells(object);
     }
+
+    let mut shown_name = name(object).to_owned();
+    if kind == "StorageClass" && is_default_storage_class(object) {
+        shown_name.push_str(" (default)");
+    }
+
+    let mut row = vec![("NAME", shown_name)];
+    row.extend(kind_specific_cells(kind, object));
     row.push(("AGE", age::since(text(object, "/metadata/creationTimestamp"))));
+
     if kind == "Node" {
-        row.push(("VERSION", at("/status/nodeInfo/kubeletVersion")));
+        row.push(("VERSION", text_cell(object, "/status/nodeInfo/kubeletVersion")));
     }
     if kind == "Pod" && wide {
-        row.extend([("IP", shown("/status/podIP")), ("NODE", shown("/spec/nodeName"))]);
+        row.push(("IP", text_or_none_cell(object, "/status/podIP")));
+        row.push(("NODE", text_or_none_cell(object, "/spec/nodeName")));
     }
     row
 }
 
-fn restarts(pod: &Value) -> String {
-    let sum: u64 = ContainerStatus::lasting(pod).map(|status| status.restarts).sum();
-    let last = ContainerStatus::lasting(pod)
-        .filter_map(|status| Some(status.last_exit?.finished_at))
+/// Returns the cells between `NAME` and `AGE`.
+fn kind_specific_cells(kind: &str, object: &Value) -> Cells {
+    match kind {
+        "Pod" => pod_cells(object),
+        "Deployment" => vec![
+            ("READY", ready_replicas_cell(object)),
+            ("UP-TO-DATE", number_cell(object, "/status/updatedReplicas")),
+            ("AVAILABLE", number_cell(object, "/status/availableReplicas")),
+        ],
+        "StatefulSet" => vec![("READY", ready_replicas_cell(object))],
+        "ReplicaSet" => vec![
+            ("DESIRED", desired_replicas(object).to_string()),
+            ("CURRENT", number_cell(object, "/status/replicas")),
+            ("READY", number_cell(object, "/status/readyReplicas")),
+        ],
+        "Service" => service_cells(object),
+        "Endpoints" => vec![("ENDPOINTS", endpoints_cell(object))],
+        "PersistentVolumeClaim" => claim_cells(object),
+        "PersistentVolume" => volume_cells(object),
+        "StorageClass" => storage_class_cells(object),
+        "ConfigMap" => vec![("DATA", key_count_cell(object, "/data"))],
+        "Secret" => {
+            vec![("TYPE", text_cell(object, "/type")), ("DATA", key_count_cell(object, "/data"))]
+        }
+        "Namespace" => vec![("STATUS", text_cell(object, "/status/phase"))],
+        "Node" => {
+            let status = if holds(object, "Ready") { "Ready" } else { "NotReady" };
+            vec![("STATUS", status.to_owned())]
+        }
+        "PodDisruptionBudget" => vec![
+            ("MIN AVAILABLE", optional_value_cell(object, "/spec/minAvailable")),
+            ("MAX UNAVAILABLE", optional_value_cell(object, "/spec/maxUnavailable")),
+            ("ALLOWED DISRUPTIONS", number_cell(object, "/status/disruptionsAllowed")),
+        ],
+        "NetworkPolicy" => {
+            let labels = texts(object, "/spec/podSelector/matchLabels");
+            vec![("POD-SELECTOR", pairs(&labels, ","))]
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn pod_cells(pod: &Value) -> Cells {
+    let statuses = ContainerStatus::lasting(pod);
+    let sidecars = statuses.clone().filter(|status| status.kind == ContainerKind::Sidecar).count();
+    let ready = statuses.filter(|status| status.ready).count();
+    let total = list(pod, "/spec/containers").len() + sidecars;
+
+    vec![
+        ("READY", format!("{ready}/{total}")),
+        ("STATUS", status_word(pod)),
+        ("RESTARTS", restarts_cell(pod)),
+    ]
+}
+
+/// Returns the number of restarts, with the age of the last one if that is known: `2 (5m ago)`.
+fn restarts_cell(pod: &Value) -> String {
+    let restarts: u64 = ContainerStatus::lasting(pod).map(|status| status.restarts).sum();
+    let last_exit_time = ContainerStatus::lasting(pod)
+        .filter_map(|status| status.last_exit)
+        .map(|exit| exit.finished_at)
         .max()
         .unwrap_or_default();
-    match (sum, last) {
-        (0, _) | (_, "") => sum.to_string(),
-        (sum, last) => format!("{sum} ({} ago)", age::since(last)),
+
+    if restarts == 0 || last_exit_time.is_empty() {
+        restarts.to_string()
+    } else {
+        format!("{restarts} ({} ago)", age::since(last_exit_time))
     }
 }
 
-fn port(port: &Value) -> String {
-    let node = match number(port, "/nodePort") {
-        0 => String::new(),
-        node => format!(":{node}"),
-    };
-    let protocol =
-        Some(text(port, "/protocol")).filter(|protocol| !protocol.is_empty()).unwrap_or("TCP");
-    format!("{}{node}/{protocol}", number(port, "/port"))
+fn ready_replicas_cell(workload: &Value) -> String {
+    format!("{}/{}", number(workload, "/status/readyReplicas"), desired_replicas(workload))
 }
 
-fn endpoints(object: &Value) -> String {
-    let mut all = Vec::new();
-    for subset in list(object, "/subsets") {
+fn desired_replicas(workload: &Value) -> i64 {
+    workload.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1)
+}
+
+fn service_cells(service: &Value) -> Cells {
+    let ports: Vec<_> = list(service, "/spec/ports").iter().map(format_port).collect();
+    vec![
+        ("TYPE", text_cell(service, "/spec/type")),
+        ("CLUSTER-IP", text_or_none_cell(service, "/spec/clusterIP")),
+        ("EXTERNAL-IP", String::from("<none>")),
+        ("PORT(S)", or_none(&ports.join(",")).to_owned()),
+    ]
+}
+
+/// Formats a Service's port as `6379/TCP`, or with a node port as `6379:30000/TCP`.
+fn format_port(port: &Value) -> String {
+    let node_port = match number(port, "/nodePort") {
+        0 => String::new(),
+        node_port => format!(":{node_port}"),
+    };
+    let protocol = match text(port, "/protocol") {
+        "" => "TCP",
+        protocol => protocol,
+    };
+    format!("{}{node_port}/{protocol}", number(port, "/port"))
+}
+
+fn endpoints_cell(endpoints: &Value) -> String {
+    let mut addresses = Vec::new();
+    for subset in list(endpoints, "/subsets") {
         for address in list(subset, "/addresses") {
-            let ports = list(subset, "/ports").iter().map(|port| number(port, "/port"));
-            all.extend(ports.map(|port| format!("{}:{port}", text(address, "/ip"))));
+            for port in list(subset, "/ports") {
+                addresses.push(format!("{}:{}", text(address, "/ip"), number(port, "/port")));
+            }
         }
     }
-    or_none(&all.join(",")).to_owned()
+    or_none(&addresses.join(",")).to_owned()
 }
 
-/// `RWO`, `RWX` …
-pub(super) fn modes(modes: &[Value]) -> String {
-    let short = |mode: &Value| match mode.as_str() {
+fn claim_cells(claim: &Value) -> Cells {
+    vec![
+        ("STATUS", text_cell(claim, "/status/phase")),
+        ("VOLUME", text_cell(claim, "/spec/volumeName")),
+        ("CAPACITY", text_cell(claim, "/status/capacity/storage")),
+        ("ACCESS MODES", modes(list(claim, "/status/accessModes"))),
+        ("STORAGECLASS", text_cell(claim, "/spec/storageClassName")),
+    ]
+}
+
+fn volume_cells(volume: &Value) -> Cells {
+    let claim_namespace = text(volume, "/spec/claimRef/namespace");
+    let claim_name = text(volume, "/spec/claimRef/name");
+    let claim = format!("{claim_namespace}/{claim_name}");
+
+    vec![
+        ("CAPACITY", text_cell(volume, "/spec/capacity/storage")),
+        ("ACCESS MODES", modes(list(volume, "/spec/accessModes"))),
+        ("RECLAIM POLICY", text_cell(volume, "/spec/persistentVolumeReclaimPolicy")),
+        ("STATUS", text_cell(volume, "/status/phase")),
+        ("CLAIM", claim.trim_matches('/').to_owned()),
+        ("STORAGECLASS", text_cell(volume, "/spec/storageClassName")),
+    ]
+}
+
+/// Abbreviates the access modes of a volume, for example to `RWO,RWX`.
+pub(super) fn modes(access_modes: &[Value]) -> String {
+    access_modes.iter().map(abbreviate_access_mode).collect::<Vec<_>>().join(",")
+}
+
+fn abbreviate_access_mode(mode: &Value) -> &'static str {
+    match mode.as_str() {
         Some("ReadWriteOnce") => "RWO",
         Some("ReadOnlyMany") => "ROX",
         Some("ReadWriteMany") => "RWX",
         Some("ReadWriteOncePod") => "RWOP",
         _ => "?",
-    };
-    modes.iter().map(short).collect::<Vec<_>>().join(",")
+    }
+}
+
+fn is_default_storage_class(class: &Value) -> bool {
+    text(class, "/metadata/annotations/storageclass.kubernetes.io~1is-default-class") == "true"
+}
+
+fn storage_class_cells(class: &Value) -> Cells {
+    let allows_expansion = class["allowVolumeExpansion"] == true;
+    vec![
+        ("PROVISIONER", text_cell(class, "/provisioner")),
+        ("RECLAIMPOLICY", text_cell(class, "/reclaimPolicy")),
+        ("VOLUMEBINDINGMODE", text_cell(class, "/volumeBindingMode")),
+        ("ALLOWVOLUMEEXPANSION", allows_expansion.to_string()),
+    ]
+}
+
+fn event_cells(event: &Value) -> Cells {
+    let time_fields = ["/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"];
+    let last_seen = time_fields
+        .iter()
+        .map(|pointer| text(event, pointer))
+        .find(|time| !time.is_empty())
+        .unwrap_or_default();
+    let object_kind = text(event, "/involvedObject/kind").to_lowercase();
+    let object_name = text(event, "/involvedObject/name");
+
+    vec![
+        ("LAST SEEN", age::since(last_seen)),
+        ("TYPE", text_cell(event, "/type")),
+        ("REASON", text_cell(event, "/reason")),
+        ("OBJECT", format!("{object_kind}/{object_name}")),
+        ("MESSAGE", text(event, "/message").trim().to_owned()),
+    ]
+}
+
+fn text_cell(object: &Value, pointer: &str) -> String {
+    text(object, pointer).to_owned()
+}
+
+fn text_or_none_cell(object: &Value, pointer: &str) -> String {
+    or_none(text(object, pointer)).to_owned()
+}
+
+fn number_cell(object: &Value, pointer: &str) -> String {
+    number(object, pointer).to_string()
+}
+
+/// Returns a value of any type, or `N/A` if it is not set.
+fn optional_value_cell(object: &Value, pointer: &str) -> String {
+    object.pointer(pointer).map_or_else(|| String::from("N/A"), printed)
+}
+
+fn key_count_cell(object: &Value, pointer: &str) -> String {
+    let map = object.pointer(pointer).and_then(Value::as_object);
+    map.map_or(0, serde_json::Map::len).to_string()
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! `kubectl wait`.
+//! Implements `kubectl wait`, which blocks until objects are created, are deleted, have a status
+//! condition or have a value at a JSONPath.
 
 use super::{
     Call, Halt,
@@ -16,138 +17,165 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long without `--timeout`.
-const BY_DEFAULT: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What is waited for.
+/// The value of `--for`.
 #[derive(Debug)]
 pub(super) enum Goal {
+    /// `delete`.
     Deleted,
+    /// `create`.
     Created,
+    /// `condition=KIND[=STATUS]`.
     Condition { kind: String, status: String },
+    /// `jsonpath=PATH[=VALUE]`. If `wanted` is `None`, the path may have any value.
     Path { template: Template, wanted: Option<String> },
 }
 
 impl Goal {
-    fn parse(words: &str) -> Result<Self, Halt> {
-        if let Some(condition) = words.strip_prefix("condition=") {
+    fn parse(argument: &str) -> Result<Self, Halt> {
+        if let Some(condition) = argument.strip_prefix("condition=") {
             let (kind, status) = condition.split_once('=').unwrap_or((condition, "true"));
             return Ok(Self::Condition { kind: kind.to_owned(), status: status.to_owned() });
         }
-        if let Some(path) = words.strip_prefix("jsonpath=") {
-            // Filters have signs of equality too, so the value begins behind the closing brace
-            // where there is one.
-            let (path, wanted) = match path.rfind('}') {
-                Some(brace) => (&path[..=brace], path[brace + 1..].strip_prefix('=')),
-                None => {
-                    path.split_once('=').map_or((path, None), |(path, wanted)| (path, Some(wanted)))
-                }
-            };
+
+        if let Some(expression) = argument.strip_prefix("jsonpath=") {
+            let (path, wanted) = split_path_and_value(expression);
             let wanted = wanted.map(|wanted| wanted.trim_matches(['\'', '"']).to_owned());
             let template = Template::parse_relaxed(path)
                 .map_err(|error| Halt::error(format!("error parsing jsonpath {path}, {error}")))?;
             return Ok(Self::Path { template, wanted });
         }
-        match words {
+
+        match argument {
             "delete" => Ok(Self::Deleted),
             "create" => Ok(Self::Created),
             other => Err(Halt::error(format!("unrecognized condition: \"{other}\""))),
         }
     }
 
-    /// Nothing where the object is as wanted, else what it is instead.
-    fn misses(&self, object: &Value) -> Result<Option<String>, Halt> {
-        Ok(match self {
-            Self::Deleted => Some(String::from("it is still there")),
-            Self::Created => None,
-            Self::Condition { kind, status } => {
-                let mut conditions = list(object, "/status/conditions").iter();
-                match conditions
-                    .find(|condition| text(condition, "/type").eq_ignore_ascii_case(kind))
-                {
-                    Some(found) if text(found, "/status").eq_ignore_ascii_case(status) => None,
-                    Some(found) => Some(format!(
-                        "{kind} is {} ({})",
-                        text(found, "/status"),
-                        text(found, "/reason")
-                    )),
-                    None => Some(format!("it has no condition {kind}")),
-                }
-            }
-            Self::Path { template, wanted } => {
-                let found = template.find(object).map_err(Halt::error)?;
-                match (found.as_slice(), wanted) {
-                    ([], _) => Some(String::from("the path finds nothing")),
-                    ([_], None) => None,
-                    ([value], Some(wanted))
-                        if !value.is_object() && !value.is_array() && printed(value) == *wanted =>
-                    {
-                        None
-                    }
-                    ([value], Some(_)) => Some(format!("the path finds {}", printed(value))),
-                    _ => {
-                        return Err(Halt::error(
-                            "given jsonpath expression matches more than one value",
-                        ));
-                    }
-                }
-            }
-        })
+    /// Describes how an existing object differs from the goal. Returns `None` if it meets the goal.
+    fn mismatch(&self, object: &Value) -> Result<Option<String>, Halt> {
+        match self {
+            Self::Deleted => Ok(Some(String::from("it is still there"))),
+            Self::Created => Ok(None),
+            Self::Condition { kind, status } => Ok(condition_mismatch(object, kind, status)),
+            Self::Path { template, wanted } => path_mismatch(object, template, wanted.as_deref()),
+        }
     }
 }
 
-/// Waits until objects are as wanted.
+/// Splits `PATH[=VALUE]`.
+fn split_path_and_value(expression: &str) -> (&str, Option<&str>) {
+    // A filter contains equals signs too, so the value of a path in braces begins after the braces.
+    if let Some(brace) = expression.rfind('}') {
+        return (&expression[..=brace], expression[brace + 1..].strip_prefix('='));
+    }
+    match expression.split_once('=') {
+        Some((path, value)) => (path, Some(value)),
+        None => (expression, None),
+    }
+}
+
+fn condition_mismatch(object: &Value, kind: &str, wanted_status: &str) -> Option<String> {
+    let condition = list(object, "/status/conditions")
+        .iter()
+        .find(|condition| text(condition, "/type").eq_ignore_ascii_case(kind));
+    let Some(condition) = condition else {
+        return Some(format!("it has no condition {kind}"));
+    };
+
+    let status = text(condition, "/status");
+    if status.eq_ignore_ascii_case(wanted_status) {
+        return None;
+    }
+    Some(format!("{kind} is {status} ({})", text(condition, "/reason")))
+}
+
+fn path_mismatch(
+    object: &Value,
+    template: &Template,
+    wanted: Option<&str>,
+) -> Result<Option<String>, Halt> {
+    let values = template.find(object).map_err(Halt::error)?;
+    let value = match values.as_slice() {
+        [] => return Ok(Some(String::from("the path finds nothing"))),
+        [value] => *value,
+        _ => return Err(Halt::error("given jsonpath expression matches more than one value")),
+    };
+    let Some(wanted) = wanted else { return Ok(None) };
+
+    let is_scalar = !value.is_object() && !value.is_array();
+    let actual = printed(value);
+    if is_scalar && actual == wanted {
+        return Ok(None);
+    }
+    Ok(Some(format!("the path finds {actual}")))
+}
+
+/// Waits until all selected objects meet the goal of `--for`.
 pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let goal = Goal::parse(
-        args.one("for")
-            .ok_or_else(|| Halt::error("--for is missing, such as --for=condition=Ready"))?,
-    )?;
-    let limit = args.time("timeout")?.unwrap_or(BY_DEFAULT);
-    let deadline = Instant::now() + limit;
-    if let (Meant::Names(names), Goal::Created) = (select::narrowed(&args)?, &goal) {
+    let Some(argument) = args.one("for") else {
+        return Err(Halt::error("--for is missing, such as --for=condition=Ready"));
+    };
+    let goal = Goal::parse(argument)?;
+    let timeout = args.time("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
+    let deadline = Instant::now() + timeout;
+
+    // Objects that do not exist yet cannot be selected below, so wait for them by name first.
+    let query = select::narrowed(&args)?;
+    if matches!(goal, Goal::Created)
+        && let Meant::Names(names) = query
+    {
         for (resource, name) in names {
-            one(call, &goal, resource, &resource.key(args.namespace(), &name), "", limit).await?;
+            let key = resource.key(args.namespace(), &name);
+            wait_or_report_timeout(call, &goal, resource, &key, "", timeout).await?;
         }
     }
-    let (found, missing) = select::all(call, &args, &args.words).await?;
-    let deleting = matches!(goal, Goal::Deleted);
-    if let Some(halt) = missing.into_iter().next().filter(|_| !deleting) {
-        return Err(halt);
+
+    let (objects, missing) = select::all(call, &args, &args.words).await?;
+    if !matches!(goal, Goal::Deleted) {
+        if let Some(not_found) = missing.into_iter().next() {
+            return Err(not_found);
+        }
+        if objects.is_empty() {
+            return Err(Halt::error("no matching resources found"));
+        }
     }
-    if found.is_empty() && !deleting {
-        return Err(Halt::error("no matching resources found"));
-    }
-    for found in &found {
-        let left = deadline.saturating_duration_since(Instant::now());
-        one(call, &goal, found.resource, &found.key(), text(&found.object, "/metadata/uid"), left)
-            .await?;
+
+    for selected in &objects {
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        let key = selected.key();
+        let uid = text(&selected.object, "/metadata/uid");
+        wait_or_report_timeout(call, &goal, selected.resource, &key, uid, time_left).await?;
+
         let line = if args.one("output").is_some() {
-            found.label()
+            selected.label()
         } else {
-            format!("{} condition met", found.label())
+            format!("{} condition met", selected.label())
         };
         call.line(line).await?;
     }
     Ok(())
 }
 
-/// Waits for one object. Says a time-out in `kubectl`'s words, and what the last look saw in our
-/// own.
-async fn one(
+/// Waits for one object. After a timeout, prints the message of `kubectl` and then a line of our
+/// own with the result of the last poll.
+async fn wait_or_report_timeout(
     call: &Call,
     goal: &Goal,
     resource: &Resource,
     key: &ObjectKey,
     uid: &str,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<(), Halt> {
-    match reached(call, goal, key, uid, limit).await {
+    match reached(call, goal, key, uid, timeout).await {
         Err(Halt::TimedOut(timed_out)) => {
-            call.warn(format!(
+            let message = format!(
                 "error: timed out waiting for the condition on {}/{}",
                 resource.plural, key.name
-            ))
-            .await?;
+            );
+            call.warn(message).await?;
             call.warn(format!("redis-conformance: last result: {}", timed_out.last)).await?;
             Err(Halt::Silent(1))
         }
@@ -155,28 +183,31 @@ async fn one(
     }
 }
 
-/// Waits until an object is as wanted; one that is recreated under its name, with another `uid`, is
-/// not it and has gone too.
+/// Waits until an object meets the goal. An object also counts as deleted if one with the same name
+/// and another `uid` has replaced it.
 pub(super) async fn reached(
     call: &Call,
     goal: &Goal,
     key: &ObjectKey,
     uid: &str,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<(), Halt> {
-    let look = || async {
-        let object = call.target.get(key).await?;
-        let object = object.filter(|object| {
-            !matches!(goal, Goal::Deleted) || text(object, "/metadata/uid") == uid
-        });
-        Ok::<_, Halt>(match (object, goal) {
-            (None, Goal::Deleted) => Look::Ready(()),
-            (None, Goal::Created) => Look::NotYet(String::from("it is not there")),
-            (None, _) => Look::NotYet(String::from("it is gone")),
-            (Some(object), goal) => goal.misses(&object)?.map_or(Look::Ready(()), Look::NotYet),
-        })
+    Until::within(timeout)
+        .on(call.target.changes())
+        .met(key.to_string(), || poll_goal(call, goal, key, uid))
+        .await
+}
+
+async fn poll_goal(call: &Call, goal: &Goal, key: &ObjectKey, uid: &str) -> Result<Look<()>, Halt> {
+    let object = call.target.get(key).await?;
+    let mismatch = match (object, goal) {
+        (None, Goal::Deleted) => None,
+        (None, Goal::Created) => Some(String::from("it is not there")),
+        (None, _) => Some(String::from("it is gone")),
+        (Some(object), Goal::Deleted) if text(&object, "/metadata/uid") != uid => None,
+        (Some(object), _) => goal.mismatch(&object)?,
     };
-    Until::within(limit).on(call.target.changes()).met(key.to_string(), look).await
+    Ok(mismatch.map_or(Look::Ready(()), Look::NotYet))
 }
 
 #[cfg(test)]
@@ -200,7 +231,7 @@ mod tests {
     fn a_goal_is_met_or_says_what_it_saw(#[case] words: &str, #[case] expected: Option<&str>) {
         let object = json!({ "status": { "phase": "Bound", "conditions": [{ "type": "Ready", "status": "True", "reason": "Up" }] } });
         let misses =
-            Goal::parse(words).and_then(|goal| goal.misses(&object)).expect("it can be read");
+            Goal::parse(words).and_then(|goal| goal.mismatch(&object)).expect("it can be read");
         assert_eq!(misses.as_deref(), expected);
     }
 

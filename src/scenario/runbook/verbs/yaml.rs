@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-/// The YAML of a value, with a line's end behind it.
+/// Returns the value as YAML that ends with a newline.
 pub(super) fn written(value: &Value) -> String {
-    // A text stays on one line, so that `grep` and the redaction of secrets find all of it.
+    // Keep each string on one line, so that `grep` and the redaction of secrets find all of it.
     let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
     serde_saphyr::to_string_with_options(value, options).expect("YAML can express any JSON value")
 }

@@ -1,4 +1,7 @@
-//! Finds the term of a NetworkPolicy that keeps a pod from Redis, or the rule that lets it in.
+//! Explains why the NetworkPolicies keep a pod from Redis, or which rule lets it in.
+//!
+//! This module makes no connection. It compares the pod with the ingress rules in the manifests, so
+//! that a failure can name the line to change.
 
 use crate::{
     manifest::{
@@ -13,200 +16,216 @@ use crate::{
 };
 use serde_json::{Map, Value, json};
 
-/// A connection from a pod to Redis.
+/// A connection from a client pod to Redis.
 pub(super) struct Attempt<'a> {
     pub(super) set: &'a Index<'a>,
     pub(super) redis: Workload<'a>,
+    /// The namespace of the client pod.
     pub(super) namespace: &'a str,
+    /// The labels of the client pod.
     pub(super) labels: Map<String, Value>,
     pub(super) port: u16,
 }
 
-/// One entry of `from`, or a rule without any.
-struct Entry<'a> {
+/// One entry in the `from` list of an ingress rule, or a rule without such entries.
+struct IngressEntry<'a> {
     policy: &'a Object,
-    /// The pointer to its rule.
-    rule: String,
-    /// The pointer to itself, or to the rule without entries.
+    /// The JSON pointer to the rule.
+    rule_pointer: String,
+    /// The JSON pointer to the entry, or to the rule if that has no entries.
     pointer: String,
+    /// `None` for a rule without entries, which admits every pod.
     peer: Option<&'a Value>,
 }
 
-/// A term of an entry that the connection does not meet.
-struct Mismatch {
+/// Identifies an entry by the name of its NetworkPolicy and its JSON pointer.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct IngressEntryId {
+    pub(super) policy: String,
+    pub(super) pointer: String,
+}
+
+/// A requirement of an entry that the connection does not meet.
+struct UnmetTerm {
     text: String,
-    change: String,
+    fix: String,
     place: Place,
 }
 
 impl<'a> Attempt<'a> {
-    /// The failure for a connection that was kept out, with the unmet terms of the entries that
-    /// come nearest to it.
-    pub(super) fn kept_out(&self, seen: &str) -> Failure {
+    /// Returns the failure for a connection that was blocked. It lists the unmet terms of the
+    /// entries that come closest to admitting the connection.
+    pub(super) fn kept_out(&self, message: &str) -> Failure {
         let title = format!(
             "a NetworkPolicy keeps a pod of {} from port {} of Redis",
             self.namespace, self.port
         );
-        self.unmet_terms(seen).titled(&title).titled(seen)
+        self.explain_blocked(message).titled(&title).titled(message)
     }
 
-    /// The failure for a connection that came through, with the entries that admit it.
-    pub(super) fn let_in(&self, seen: &str) -> Failure {
+    /// Returns the failure for a connection that should have been blocked. It lists the entries
+    /// that admit the connection.
+    pub(super) fn let_in(&self, message: &str) -> Failure {
         let title = format!(
             "no NetworkPolicy keeps a pod of {} from port {} of Redis",
             self.namespace, self.port
         );
-        self.admitting_entries(seen).titled(&title).titled(seen)
+        self.explain_admitted(message).titled(&title).titled(message)
     }
 
-    fn unmet_terms(&self, seen: &str) -> Failure {
-        let mut entries = self.entries();
-        if entries.iter().any(|entry| self.unmet(entry).is_empty()) {
-            return Failure::violated(format!("{seen}, although an ingress rule admits it"))
+    fn explain_blocked(&self, message: &str) -> Failure {
+        if !self.admitting_entries().is_empty() {
+            return Failure::violated(format!("{message}, although an ingress rule admits it"))
                 .fixed_by("Let the egress rules of the client's policies allow this connection.");
         }
-        // The entry for replication was not meant for this pod.
-        entries.retain(|entry| {
-            !entry
-                .peer
-                .is_some_and(|peer| selects_by_label(&peer["podSelector"], self.redis.labels()))
-        });
-        let mut candidates: Vec<Vec<Mismatch>> =
-            entries.iter().map(|entry| self.unmet(entry)).collect();
-        let fewest = candidates.iter().map(Vec::len).min();
-        candidates.retain(|unmet| Some(unmet.len()) == fewest);
-        let change = match &candidates[..] {
+
+        let closest = self.unmet_terms_of_closest_entries();
+        let fix = match closest.as_slice() {
             [] => {
-                return Failure::violated(format!("{seen}: no ingress rule is for it"))
-                    .fixed_by(self.new_rule());
+                return Failure::violated(format!("{message}: no ingress rule is for it"))
+                    .fixed_by(self.advise_new_rule());
             }
-            [only] => each_change_once(only),
-            _ => self.new_rule(),
+            [terms] => join_distinct_fixes(terms),
+            _ => self.advise_new_rule(),
         };
-        let terms: String = candidates
-            .iter()
-            .flatten()
-            .map(|unmet| format!("\n{}, at {}", unmet.text, unmet.place))
-            .collect();
-        let places = candidates.iter().flatten().map(|unmet| unmet.place.clone());
-        Failure::violated(format!("{seen}{terms}")).standing_at(places).fixed_by(change)
+
+        let mut details = String::new();
+        let mut places = Vec::new();
+        for term in closest.into_iter().flatten() {
+            details.push_str(&format!("\n{}, at {}", term.text, term.place));
+            places.push(term.place);
+        }
+        Failure::violated(format!("{message}{details}")).standing_at(places).fixed_by(fix)
     }
 
-    fn admitting_entries(&self, seen: &str) -> Failure {
+    /// Returns one list of unmet terms for each of the entries that have the fewest.
+    fn unmet_terms_of_closest_entries(&self) -> Vec<Vec<UnmetTerm>> {
+        let mut candidates: Vec<Vec<UnmetTerm>> = Vec::new();
+        for entry in self.entries() {
+            // An entry that selects the Redis pods is for replication, and not for this client.
+            let is_for_replication = entry
+                .peer
+                .is_some_and(|peer| selects_by_label(&peer["podSelector"], self.redis.labels()));
+            if !is_for_replication {
+                candidates.push(self.unmet_terms(&entry));
+            }
+        }
+
+        let fewest = candidates.iter().map(Vec::len).min();
+        candidates.retain(|terms| Some(terms.len()) == fewest);
+        candidates
+    }
+
+    fn explain_admitted(&self, message: &str) -> Failure {
         if self.policies().is_empty() {
             return Failure::violated(format!(
-                "{seen}: no NetworkPolicy limits the ingress of the Redis pods"
+                "{message}: no NetworkPolicy limits the ingress of the Redis pods"
             ))
             .fixed_by(
                 "Select the Redis pods in a NetworkPolicy with `Ingress`, and admit only their \
                  clients and each other.",
             );
         }
-        let admits = |entry: &Entry<'_>| {
-            let why = match entry.peer {
-                None => "a rule without `from` admits every pod",
-                Some(peer) if has_terms(&peer["podSelector"]) => {
-                    "its `podSelector` matches this pod"
-                }
-                Some(_) => "a peer without labels of pods admits a whole namespace",
-            };
-            let place = entry.policy.place_of(&entry.pointer);
-            Failure::violated_at(
-                place.clone(),
-                format!("{seen}: in NetworkPolicy {}, {why}", entry.policy.name()),
-            )
-            .fixed_by(format!(
-                "At {place}, admit only the pods that need Redis, and only on their ports."
-            ))
-        };
-        let entries = self.entries();
-        let all =
-            Failure::all(entries.iter().filter(|entry| self.unmet(entry).is_empty()).map(admits));
-        all.err().unwrap_or_else(|| Failure::violated(seen))
+
+        let entries = self.admitting_entries();
+        let failures = entries.iter().map(|entry| entry.explain_admission(message));
+        Failure::all(failures).err().unwrap_or_else(|| Failure::violated(message))
     }
 
-    /// The name of the policy and the pointer, for each entry that admits the connection.
-    pub(super) fn admitted_by(&self) -> Vec<(String, String)> {
-        self.entries()
-            .iter()
-            .filter(|entry| self.unmet(entry).is_empty())
-            .map(|entry| (entry.policy.name().to_owned(), entry.pointer.clone()))
-            .collect()
+    /// Identifies the entries that admit the connection.
+    pub(super) fn admitted_by(&self) -> Vec<IngressEntryId> {
+        let mut ids = Vec::new();
+        for IngressEntry { policy, pointer, .. } in self.admitting_entries() {
+            ids.push(IngressEntryId { policy: policy.name().to_owned(), pointer });
+        }
+        ids
     }
 
-    /// Whether each entry that admits the connection needs the label that the run gave its
+    /// Whether the connection is admitted only because of the label that the run gave the client's
     /// namespace.
     pub(super) fn needs_added_label(&self) -> bool {
+        let has_namespace_manifest = self.set.named("Namespace", "", self.namespace).is_some();
+        let admitting = self.admitting_entries();
+        if has_namespace_manifest || admitting.is_empty() {
+            return false;
+        }
+
         let no_labels = Map::new();
-        let unlabelled = Pod {
+        let client_without_label = Pod {
             namespace: self.namespace,
             labels: &self.labels,
             namespace_labels: Some(&no_labels),
             spec: &Value::Null,
         };
-        let needs_it = |entry: &Entry<'_>| {
-            entry
-                .peer
-                .is_some_and(|peer| !unlabelled.unmet(peer, entry.policy.namespace()).is_empty())
-        };
-        let mut admitting = self.entries();
-        admitting.retain(|entry| self.unmet(entry).is_empty());
-        self.set.named("Namespace", "", self.namespace).is_none()
-            && !admitting.is_empty()
-            && admitting.iter().all(needs_it)
+        admitting.iter().all(|entry| match entry.peer {
+            Some(peer) => !client_without_label.unmet(peer, entry.policy.namespace()).is_empty(),
+            None => false,
+        })
     }
 
-    fn new_rule(&self) -> String {
+    fn advise_new_rule(&self) -> String {
         format!(
             "Add an ingress rule that admits this pod of {} on port {}.",
             self.namespace, self.port
         )
     }
 
+    /// Returns the NetworkPolicies that limit the ingress of the Redis pods.
     fn policies(&self) -> Vec<&'a Object> {
         Pod::of(self.set, &self.redis).policies(self.set, Direction::Ingress)
     }
 
-    /// Address ranges are left out: what they admit depends on the cluster.
-    fn entries(&self) -> Vec<Entry<'a>> {
+    /// Returns the entries of these policies. Those with an `ipBlock` are left out, because the
+    /// pods that an address range admits depend on the cluster.
+    fn entries(&self) -> Vec<IngressEntry<'a>> {
         let mut entries = Vec::new();
         for policy in self.policies() {
-            for (rule, written) in policy.items_at("/spec/ingress") {
-                if json::list(written, "/from").is_empty() {
-                    entries.push(Entry {
+            for (rule_pointer, rule) in policy.items_at("/spec/ingress") {
+                if json::list(rule, "/from").is_empty() {
+                    entries.push(IngressEntry {
                         policy,
-                        rule: rule.clone(),
-                        pointer: rule.clone(),
+                        rule_pointer: rule_pointer.clone(),
+                        pointer: rule_pointer.clone(),
                         peer: None,
                     });
                 }
-                for (pointer, peer) in policy
-                    .items_at(&format!("{rule}/from"))
-                    .filter(|(_, peer)| peer["ipBlock"].is_null())
-                {
-                    entries.push(Entry { policy, rule: rule.clone(), pointer, peer: Some(peer) });
+
+                for (pointer, peer) in policy.items_at(&format!("{rule_pointer}/from")) {
+                    if peer["ipBlock"].is_null() {
+                        let rule_pointer = rule_pointer.clone();
+                        entries.push(IngressEntry {
+                            policy,
+                            rule_pointer,
+                            pointer,
+                            peer: Some(peer),
+                        });
+                    }
                 }
             }
         }
         entries
     }
 
-    fn unmet(&self, entry: &Entry<'_>) -> Vec<Mismatch> {
+    fn admitting_entries(&self) -> Vec<IngressEntry<'a>> {
+        self.entries().into_iter().filter(|entry| self.unmet_terms(entry).is_empty()).collect()
+    }
+
+    /// Returns the requirements of the entry that the connection does not meet. There are none if
+    /// the entry admits it.
+    fn unmet_terms(&self, entry: &IngressEntry<'_>) -> Vec<UnmetTerm> {
+        let mut terms = Vec::new();
+
         let port = self.port;
-        let mut all = Vec::new();
-        if !entry
-            .policy
-            .at(&entry.rule)
-            .is_some_and(|rule| Pod::of(self.set, &self.redis).has_port_in(rule, port))
-        {
-            let text = format!("does not list port {port} in this rule");
-            all.push(entry.mismatch(
-                &format!("{}/ports", entry.rule),
-                &text,
+        let rule = entry.policy.at(&entry.rule_pointer);
+        if !rule.is_some_and(|rule| Pod::of(self.set, &self.redis).has_port_in(rule, port)) {
+            terms.push(entry.unmet_term(
+                &format!("{}/ports", entry.rule_pointer),
+                &format!("does not list port {port} in this rule"),
                 format!("Add port {port} to the rule."),
             ));
         }
-        let Some(peer) = entry.peer else { return all };
+
+        let Some(peer) = entry.peer else { return terms };
         let namespace_labels = self.namespace_labels();
         let client = Pod {
             namespace: self.namespace,
@@ -214,38 +233,49 @@ impl<'a> Attempt<'a> {
             namespace_labels: Some(&namespace_labels),
             spec: &Value::Null,
         };
-        all.extend(
-            client
-                .unmet(peer, entry.policy.namespace())
-                .iter()
-                .map(|unmet| entry.explain(unmet, self.namespace)),
-        );
-        all
+        for unmet in client.unmet(peer, entry.policy.namespace()) {
+            terms.push(entry.explain_unmet(&unmet, self.namespace));
+        }
+        terms
     }
 
-    /// As the manifests have them, or as the run made them.
+    /// Returns the labels of the client's namespace: those in the manifests, or else those that the
+    /// run created it with.
     fn namespace_labels(&self) -> Map<String, Value> {
         match self.set.named("Namespace", "", self.namespace) {
-            Some(written) => json::labels(&written.json).clone(),
+            Some(namespace) => json::labels(&namespace.json).clone(),
             None if self.namespace == self.redis.object.namespace() => Map::new(),
             None => Map::from_iter([("name".to_owned(), json!(self.namespace))]),
         }
     }
 }
 
-impl Entry<'_> {
-    fn explain(&self, unmet: &Unmet, namespace: &str) -> Mismatch {
+impl IngressEntry<'_> {
+    /// Returns the violation for a connection that this entry should not have admitted.
+    fn explain_admission(&self, message: &str) -> Failure {
+        let reason = match self.peer {
+            None => "a rule without `from` admits every pod",
+            Some(peer) if has_terms(&peer["podSelector"]) => "its `podSelector` matches this pod",
+            Some(_) => "a peer without labels of pods admits a whole namespace",
+        };
+
+        let place = self.policy.place_of(&self.pointer);
+        let text = format!("{message}: in NetworkPolicy {}, {reason}", self.policy.name());
+        let fix =
+            format!("At {place}, admit only the pods that need Redis, and only on their ports.");
+        Failure::violated_at(place, text).fixed_by(fix)
+    }
+
+    /// Describes a requirement that a client pod in `namespace` does not meet.
+    fn explain_unmet(&self, unmet: &Unmet, namespace: &str) -> UnmetTerm {
         match unmet {
             Unmet::OwnNamespace => {
                 let text = format!(
                     "has no `namespaceSelector` here, so it admits only pods of {}",
                     self.policy.namespace()
                 );
-                self.mismatch(
-                    &self.pointer,
-                    &text,
-                    format!("Give the peer a `namespaceSelector` for {namespace}."),
-                )
+                let fix = format!("Give the peer a `namespaceSelector` for {namespace}.");
+                self.unmet_term(&self.pointer, &text, fix)
             }
             Unmet::PodLabel(term) => self.explain_label(term, "podSelector", "the pod"),
             Unmet::NamespaceLabel(term) => {
@@ -254,60 +284,61 @@ impl Entry<'_> {
         }
     }
 
-    fn explain_label(
-        &self,
-        Term { key, text, found }: &Term,
-        field: &str,
-        owner: &str,
-    ) -> Mismatch {
-        let has = found
-            .as_ref()
-            .map_or_else(|| format!("no label {key}"), |value| format!("`{key}: {value}`"));
-        if let Some(place) =
-            added_by_kustomization(self.policy, &format!("{}/{field}", self.pointer), key)
-        {
+    /// Describes a term of the selector in `field` that the labels of `owner`, the pod or its
+    /// namespace, do not meet.
+    fn explain_label(&self, term: &Term, field: &str, owner: &str) -> UnmetTerm {
+        let key = &term.key;
+        let wanted = &term.text;
+        let actual = match &term.found {
+            Some(value) => format!("`{key}: {value}`"),
+            None => format!("no label {key}"),
+        };
+        let selector_pointer = format!("{}/{field}", self.pointer);
+
+        if let Some(place) = added_by_kustomization(self.policy, &selector_pointer, key) {
             let text = format!(
-                "the kustomization adds `{text}` to NetworkPolicy {}, and {owner} has {has}",
+                "the kustomization adds `{wanted}` to NetworkPolicy {}, and {owner} has {actual}",
                 self.policy.name()
             );
-            return Mismatch { text, change: FIX_FOR_ADDED_LABEL.to_owned(), place };
+            return UnmetTerm { text, fix: FIX_FOR_ADDED_LABEL.to_owned(), place };
         }
-        let change = match key.as_str() {
+
+        let text = format!("asks for `{wanted}`, and {owner} has {actual}");
+        let fix = match key.as_str() {
             NAMESPACE_NAME => format!("Let the `{field}` select {owner}."),
             _ => format!("Correct the label `{key}` of {owner}, or that term of the `{field}`."),
         };
-        self.mismatch(
-            &format!("{}/{field}", self.pointer),
-            &format!("asks for `{text}`, and {owner} has {has}"),
-            change,
-        )
+        self.unmet_term(&selector_pointer, &text, fix)
     }
 
-    fn mismatch(&self, pointer: &str, text: &str, change: String) -> Mismatch {
-        Mismatch {
+    /// `text` completes a sentence that begins with the name of the policy.
+    fn unmet_term(&self, pointer: &str, text: &str, fix: String) -> UnmetTerm {
+        UnmetTerm {
             text: format!("NetworkPolicy {} {text}", self.policy.name()),
-            change,
+            fix,
             place: self.policy.place_of(pointer),
         }
     }
 }
 
-/// Several labels may need the same change.
-fn each_change_once(unmet: &[Mismatch]) -> String {
-    let mut changes = Vec::new();
-    for Mismatch { change, .. } in unmet {
-        if !changes.contains(&change.as_str()) {
-            changes.push(change.as_str());
+/// Joins the fixes of the terms. Several labels may need the same fix, which is then given once.
+fn join_distinct_fixes(terms: &[UnmetTerm]) -> String {
+    let mut fixes = Vec::new();
+    for term in terms {
+        if !fixes.contains(&term.fix.as_str()) {
+            fixes.push(term.fix.as_str());
         }
     }
-    changes.join(" ")
+    fixes.join(" ")
 }
 
+/// Whether a label selector requires anything. An empty one selects everything.
 fn has_terms(selector: &Value) -> bool {
     !json::map(selector, "/matchLabels").is_empty()
         || !json::list(selector, "/matchExpressions").is_empty()
 }
 
+/// Whether a selector matches these labels, and not just because it is empty.
 fn selects_by_label(wanted: &Value, labels: &Map<String, Value>) -> bool {
     has_terms(wanted) && selector::matches(wanted, labels)
 }

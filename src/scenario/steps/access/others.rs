@@ -1,7 +1,10 @@
 //! Finds which workloads use a Redis, and which others its NetworkPolicies admit.
+//!
+//! Both answers come from the manifests alone. The steps in `peers.rs` use them to choose the
+//! connections that they try.
 
 use super::{
-    ingress::Attempt,
+    ingress::{Attempt, IngressEntryId},
     visitors::{Connection, Peer},
 };
 use crate::{
@@ -16,82 +19,103 @@ use crate::{
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// What a workload has to do with one Redis.
+/// How a workload relates to one Redis.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
-    /// A server, an exporter or a proxy.
+    /// It belongs to that Redis: a server, an exporter or a proxy.
     Part,
+    /// It is configured to reach that Redis, or one of its commands connects to it.
     Client,
+    /// It has addresses, but only of another Redis.
     ClientOfAnother,
-    /// It mentions Redis, or has settings that no file holds.
+    /// It mentions Redis, or reads a Secret or ConfigMap that is not in the manifests.
     Unknown,
     Unrelated,
 }
 
-/// The workloads of a set, each with its relation to the Redis of the scenario.
+/// Returns the workloads of a set, each with its relation to the Redis of the scenario.
 pub(super) fn relations<'s>(
     world: &World,
     set: &'s ManifestSet,
 ) -> Step<Vec<(Workload<'s>, Relation)>> {
     let index = Index::of(set);
     let roles = Roles::of_index(&index);
-    let redis = world.stage.redis()?.role;
+    let tested = world.stage.redis()?.role;
     let servers: Vec<&Server> =
-        peers(&roles, &redis).into_iter().map(|(server, _)| server).collect();
+        peers(&roles, &tested).into_iter().map(|(server, _)| server).collect();
+
     let mut parts: BTreeSet<ObjectKey> =
         Listener::all(&index, &servers).into_iter().map(|listener| listener.id.workload).collect();
     parts.extend(roles.exporters.iter().map(|exporter| exporter.id.workload.clone()));
 
-    let (own, foreign): (Vec<&Redis>, Vec<&Redis>) =
-        roles.redis.iter().partition(|one| parts.contains(&one.server.id.workload));
-    let applications = world.stage.applications()?;
-    let connections = own.iter().flat_map(|one| applications.usage(one, None, false).connections);
-    let configured: BTreeSet<String> = connections
-        .filter(|connection| !connection.is_external)
-        .flat_map(|one| one.clients)
+    let (own_redis, other_redis): (Vec<&Redis>, Vec<&Redis>) =
+        roles.redis.iter().partition(|redis| parts.contains(&redis.server.id.workload));
+    let configured_clients = configured_clients(world, &own_redis)?;
+    let other_services: Vec<&ObjectKey> = other_redis
+        .iter()
+        .flat_map(|redis| &redis.server.services)
+        .map(|service| &service.key)
         .collect();
-    let foreign_services: Vec<&ObjectKey> =
-        foreign.iter().flat_map(|one| &one.server.services).map(|service| &service.key).collect();
 
-    let mut all = Vec::new();
+    let mut relations = Vec::new();
     for workload in set.workloads() {
         let key = workload.object.key();
-        let addresses: Vec<_> = roles
-            .clients
-            .iter()
-            .filter(|client| client.id.workload == key)
-            .flat_map(|one| &one.addresses)
-            .collect();
-        let has_address =
-            addresses.iter().any(|address| !foreign_services.contains(&&address.service));
+        let addressed = addressed_services(&roles, &key);
+        let has_own_address = addressed.iter().any(|service| !other_services.contains(service));
+
         let relation = if parts.contains(&key) {
             Relation::Part
-        } else if has_address
-            || configured.contains(&workload.object.subject())
-            || calls(&index, &workload, &servers)
+        } else if has_own_address
+            || configured_clients.contains(&workload.object.subject())
+            || connects_to_any(&index, &workload, &servers)
         {
             Relation::Client
-        } else if !addresses.is_empty() {
+        } else if !addressed.is_empty() {
             Relation::ClientOfAnother
         } else if may_use_redis(&index, &workload) {
             Relation::Unknown
         } else {
             Relation::Unrelated
         };
-        all.push((workload, relation));
+        relations.push((workload, relation));
     }
-    Ok(all)
+    Ok(relations)
 }
 
-/// Whether one of its commands connects to one of the servers, as `redis-cli -h redis` does.
-fn calls(set: &Index<'_>, workload: &Workload<'_>, servers: &[&Server]) -> bool {
+/// Returns the workloads, such as `Deployment shop/web`, whose settings lead to one of these Redis.
+/// External connections do not count.
+fn configured_clients(world: &World, own_redis: &[&Redis]) -> Step<BTreeSet<String>> {
+    let applications = world.stage.applications()?;
+    let clients = own_redis
+        .iter()
+        .flat_map(|redis| applications.usage(redis, None, false).connections)
+        .filter(|connection| !connection.is_external)
+        .flat_map(|connection| connection.clients)
+        .collect();
+    Ok(clients)
+}
+
+/// Returns the Redis and Sentinel Services whose addresses the workload's containers are given.
+fn addressed_services<'r>(roles: &'r Roles, workload: &ObjectKey) -> Vec<&'r ObjectKey> {
+    roles
+        .clients
+        .iter()
+        .filter(|client| client.id.workload == *workload)
+        .flat_map(|client| &client.addresses)
+        .map(|address| &address.service)
+        .collect()
+}
+
+/// Whether a command of the workload connects to one of the servers, as `redis-cli -h redis` does.
+fn connects_to_any(set: &Index<'_>, workload: &Workload<'_>, servers: &[&Server]) -> bool {
+    let services: Vec<_> = servers.iter().flat_map(|server| &server.services).collect();
     let mut calls = workload.containers().flat_map(|container| Call::all_of(set, &container));
-    calls.any(|call| {
-        servers.iter().flat_map(|server| &server.services).any(|service| call.names(service))
-    })
+    calls.any(|call| services.iter().any(|service| call.names(service)))
 }
 
+/// Whether the workload mentions Redis, or reads a Secret or ConfigMap that is not in the set.
 fn may_use_redis(set: &Index<'_>, workload: &Workload<'_>) -> bool {
+    /// The kinds of object that a volume or a variable may refer to, with the pointer to the name.
     const REFERENCES: [(&str, &str); 6] = [
         ("Secret", "/secretRef/name"),
         ("Secret", "/valueFrom/secretKeyRef/name"),
@@ -100,10 +124,9 @@ fn may_use_redis(set: &Index<'_>, workload: &Workload<'_>) -> bool {
         ("ConfigMap", "/valueFrom/configMapKeyRef/name"),
         ("ConfigMap", "/configMap/name"),
     ];
-    let mut sources = Vec::from_iter(json::list(
-        &workload.object.json,
-        &format!("{}/volumes", workload.pod_spec()),
-    ));
+
+    let volumes = json::list(&workload.object.json, &format!("{}/volumes", workload.pod_spec()));
+    let mut sources = Vec::from_iter(volumes);
     for container in workload.containers() {
         for field in ["/env", "/envFrom", "/command", "/args"] {
             sources.extend(json::list(container.json, field));
@@ -119,14 +142,14 @@ fn may_use_redis(set: &Index<'_>, workload: &Workload<'_>) -> bool {
     sources.iter().any(|source| mentions_redis(&source.to_string()))
 }
 
-/// The ingress of Redis at its port, as the policies describe it. It only chooses which connections
-/// are tried.
+/// The ingress to the port of Redis, as the NetworkPolicies describe it. It is used only to choose
+/// which connections are tried.
 pub(super) struct Admission<'s> {
     set: &'s Index<'s>,
     redis: Workload<'s>,
     port: u16,
-    /// The specs of all policies, as JSON.
-    policies: String,
+    /// The specs of all policies as JSON text, to search for the names of labels.
+    policy_specs: String,
 }
 
 impl<'s> Admission<'s> {
@@ -136,90 +159,89 @@ impl<'s> Admission<'s> {
             .get(key)
             .and_then(Workload::of)
             .ok_or_else(|| Failure::broken(format!("{key} has no pod template")))?;
-        let policies = set
+        let policy_specs = set
             .all
             .of_kind("NetworkPolicy")
             .map(|policy| policy.json["spec"].to_string())
             .collect();
-        Ok(Self { set, redis, port: server.entrance().0, policies })
+        let (port, _) = server.entrance();
+        Ok(Self { set, redis, port, policy_specs })
     }
 
-    /// One for each pod of the workload that a policy can tell from the others.
+    /// Returns one peer for each pod of the workload that a policy can distinguish from the others.
     pub(super) fn pods_of(&self, workload: &Workload<'_>) -> BTreeSet<Peer> {
-        let mut all = BTreeSet::new();
+        let mut pods = BTreeSet::new();
         for mut labels in workload.pod_labels() {
+            // A label that the controller adds matters only if a policy mentions it.
             labels.retain(|name, _| {
-                workload.labels().contains_key(name) || self.policies.contains(name)
+                workload.labels().contains_key(name) || self.policy_specs.contains(name)
             });
-            all.insert(Peer {
+            pods.insert(Peer {
                 namespace: workload.object.namespace().into(),
                 labels: json::texts(&json!(labels), ""),
                 workload: None,
             });
         }
-        all
+        pods
     }
 
-    fn entries_for(&self, pod: &Peer) -> Vec<(String, String)> {
+    fn entries_admitting(&self, pod: &Peer) -> Vec<IngressEntryId> {
         let labels = pod.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        Attempt {
+        let attempt = Attempt {
             set: self.set,
             redis: self.redis,
             namespace: &pod.namespace,
             labels,
             port: self.port,
-        }
-        .admitted_by()
+        };
+        attempt.admitted_by()
     }
 
-    /// The user is not to blame for what a policy of the run admits.
+    /// Whether one of the user's policies admits the pod. The policy that the run adds does not
+    /// count.
     fn is_admitted(&self, pod: &Peer) -> bool {
-        self.entries_for(pod).iter().any(|(policy, _)| policy != DERIVED_POLICY)
+        self.entries_admitting(pod).iter().any(|entry| entry.policy != DERIVED_POLICY)
     }
 
-    /// A connection that must fail, for each of these workloads that a policy admits.
+    /// Returns a connection that must fail for each of these workloads that a policy admits.
+    ///
+    /// A workload is reported as not tested instead if its relation is unknown, or if there are too
+    /// many.
     pub(super) fn forbidden(
         &self,
         world: &mut World,
         others: &[(Workload<'_>, Relation)],
     ) -> Vec<Connection> {
-        const MOST_PODS: usize = 10;
-        let mut all = Vec::new();
+        const MAX_CONNECTIONS: usize = 10;
+
+        let mut connections = Vec::new();
         for (workload, relation) in others {
-            let Some(pod) = self.pods_of(workload).into_iter().find(|pod| self.is_admitted(pod))
-            else {
-                continue;
-            };
+            let admitted = self.pods_of(workload).into_iter().find(|pod| self.is_admitted(pod));
+            let Some(pod) = admitted else { continue };
+
             let name = workload.object.subject();
             if *relation == Relation::Unknown {
-                world.not_asked(
-                    name,
-                    "is admitted by a NetworkPolicy, and the manifests do not show whether it \
-                     uses Redis",
+                let reason = "is admitted by a NetworkPolicy, and the manifests do not show \
+                              whether it uses Redis";
+                world.not_asked(name, reason);
+            } else if connections.len() == MAX_CONNECTIONS {
+                let reason = format!(
+                    "is admitted by a NetworkPolicy, and only {MAX_CONNECTIONS} such workloads are \
+                     tried"
                 );
-            } else if all.len() == MOST_PODS {
-                world.not_asked(
-                    name,
-                    &format!(
-                        "is admitted by a NetworkPolicy, and only {MOST_PODS} such workloads are \
-                         tried"
-                    ),
-                );
+                world.not_asked(name, &reason);
             } else {
-                all.push(Connection {
-                    from: Peer { workload: Some(name), ..pod },
-                    port: self.port,
-                    allowed: false,
-                });
+                let from = Peer { workload: Some(name), ..pod };
+                connections.push(Connection { from, port: self.port, allowed: false });
             }
         }
-        all
+        connections
     }
 
-    /// Says so if a policy admits an address range, a whole namespace, or labels that no workload
-    /// has.
+    /// Adds a caveat for each entry of a policy that admits an address range, a whole namespace, or
+    /// labels that no workload has.
     pub(super) fn state_unknown_peers(&self, world: &mut World) {
-        for place in self.unknown_peers() {
+        for place in self.places_of_unknown_peers() {
             let reason = format!(
                 "the NetworkPolicy also admits clients that are not in the manifests, at {place}"
             );
@@ -227,23 +249,23 @@ impl<'s> Admission<'s> {
         }
     }
 
-    fn unknown_peers(&self) -> Vec<Place> {
+    fn places_of_unknown_peers(&self) -> Vec<Place> {
         let pods = self.set.all.workloads().flat_map(|workload| self.pods_of(&workload));
-        let used: BTreeSet<(String, String)> =
-            pods.flat_map(|pod| self.entries_for(&pod)).collect();
+        let used_entries: BTreeSet<IngressEntryId> =
+            pods.flat_map(|pod| self.entries_admitting(&pod)).collect();
         let redis = Pod::of(self.set, &self.redis);
 
         let mut places = Vec::new();
         for policy in redis.policies(self.set, Direction::Ingress) {
-            for (rule, _) in policy
-                .items_at("/spec/ingress")
-                .filter(|(_, rule)| redis.has_port_in(rule, self.port))
-            {
-                for (pointer, peer) in policy.items_at(&format!("{rule}/from")) {
-                    if json::map(peer, "/podSelector").is_empty()
-                        || !used.contains(&(policy.name().to_owned(), pointer.clone()))
-                    {
-                        places.push(policy.place_of(&pointer));
+            for (rule_pointer, rule) in policy.items_at("/spec/ingress") {
+                if !redis.has_port_in(rule, self.port) {
+                    continue;
+                }
+                for (pointer, peer) in policy.items_at(&format!("{rule_pointer}/from")) {
+                    let entry = IngressEntryId { policy: policy.name().to_owned(), pointer };
+                    let lacks_pod_selector = json::map(peer, "/podSelector").is_empty();
+                    if lacks_pod_selector || !used_entries.contains(&entry) {
+                        places.push(policy.place_of(&entry.pointer));
                     }
                 }
             }

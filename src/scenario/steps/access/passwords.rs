@@ -1,11 +1,17 @@
-//! Steps about the password: who must give it, and who could read it.
+//! Steps about the password of Redis.
+//!
+//! They check that Redis refuses clients without the password, that other users of the container
+//! cannot read it, and that Redis still starts if it contains special characters.
 
 use crate::{
     base::redact::{
         names::{Kind, mentions},
         placeholder::is_placeholder,
     },
-    manifest::{Index, ManifestSet, Object, ObjectKey, Place, Workload, applications::Usage, json},
+    manifest::{
+        Index, ManifestSet, Object, ObjectKey, Place, Workload, applications::Usage, json,
+        roles::Password,
+    },
     plan::spec::declare,
     rules::Facts,
     scenario::steps::{
@@ -16,136 +22,174 @@ use crate::{
 use cucumber::{given, then};
 use serde_json::{Value, json};
 
-/// What `openssl rand -base64` may give, and what a shell or a configuration file takes for its
-/// own.
-const AWKWARD: &str = "p/w+d==&\"\\ $x'#";
+/// A password with the punctuation of base64, and with characters that are special to a shell or a
+/// configuration file.
+const SPECIAL_CHARACTERS_PASSWORD: &str = "p/w+d==&\"\\ $x'#";
 
-/// What the document's `openssl rand -base64 32` may give.
-const BASE64: &str = "q7/Zk+3vTn0x//8bRw+YdL5sJm2HcA9uEe1oGi4PfX0=";
+/// A possible output of `openssl rand -base64 32`, the command that the system's document uses.
+const BASE64_PASSWORD: &str = "q7/Zk+3vTn0x//8bRw+YdL5sJm2HcA9uEe1oGi4PfX0=";
 
-/// The password in the manifests.
-struct Source {
+/// The mode of a mounted file if its volume sets none.
+const DEFAULT_FILE_MODE: u64 = 0o644;
+/// The bits of a file mode that give other users access.
+const ACCESS_FOR_OTHERS: u64 = 0o007;
+
+/// The entry of a Secret that holds the password.
+struct PasswordSource {
     secret: ObjectKey,
     key: String,
+    /// The JSON pointer to the entry in the Secret.
     pointer: String,
+    /// The password, without surrounding whitespace.
     value: String,
 }
 
+/// Orders the keys of Secrets, so that the one most likely to hold the password comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SecretKeyRank {
+    lacks_password_name: bool,
+    is_for_sentinel: bool,
+}
+
+impl PasswordSource {
+    fn rank(&self) -> SecretKeyRank {
+        SecretKeyRank {
+            lacks_password_name: !mentions(&self.key, &[Kind::Password]),
+            is_for_sentinel: self.key.to_lowercase().contains("sentinel"),
+        }
+    }
+}
+
 impl Stage {
-    /// The entry of a Secret that the Redis pod reads as a variable or a file, and that holds the
-    /// password.
-    fn password_source(&self) -> Step<Source> {
-        let (role, set) = (self.redis()?.role, self.set()?);
-        let mut found = Vec::new();
-        for given in self.passwords_in_pod(&role.server.id)? {
-            let Some(secret) = given
-                .source
-                .and_then(|(key, _)| set.get(&key))
-                .filter(|source| source.kind() == "Secret")
-            else {
-                continue;
-            };
-            // A mounted file may have another name than its key.
-            let own = secret.entries().into_iter().filter(|(_, (value, _))| {
-                Some(value.trim()) == given.value.as_deref().map(str::trim)
-            });
-            found.extend(own.map(|(key, (value, pointer))| Source {
-                secret: secret.key(),
-                key,
-                pointer,
-                value: value.trim().to_owned(),
-            }));
+    /// Finds the entry of a Secret that holds the password, and that the Redis pod reads as a
+    /// variable or a file.
+    fn password_source(&self) -> Step<PasswordSource> {
+        let role = self.redis()?.role;
+        let set = self.set()?;
+        let mut candidates: Vec<PasswordSource> = Vec::new();
+        for password in self.passwords_in_pod(&role.server.id)? {
+            candidates.extend(secret_entries_holding(&set, &password));
         }
-        // Before Redis runs, `requirepass` may be a placeholder that a script replaces.
-        let known = role.password.and_then(|password| password.value);
-        if let Some(known) = known.filter(|known| {
-            self.applied().is_ok() || found.iter().any(|source| source.value == known.trim())
-        }) {
-            found.retain(|source| source.value == known.trim());
+
+        if let Some(configured) = role.password.and_then(|password| password.value) {
+            let configured = configured.trim();
+            // Before Redis runs, `requirepass` may be a placeholder that a script replaces.
+            let is_real = self.applied().is_ok()
+                || candidates.iter().any(|candidate| candidate.value == configured);
+            if is_real {
+                candidates.retain(|candidate| candidate.value == configured);
+            }
         }
-        // The others may be a user's name, a certificate, the Sentinels' password, or a file that
-        // quotes the password.
-        let rank = |source: &Source| {
-            (
-                !mentions(&source.key, &[Kind::Password]),
-                source.key.to_lowercase().contains("sentinel"),
-            )
+
+        // The other candidates may be a user's name, a certificate, the Sentinels' password, or a
+        // file that quotes the password.
+        candidates.sort_by_key(|candidate| (candidate.rank(), candidate.value.len()));
+        let Some(best) = candidates.first() else {
+            return Err(Failure::violated("the password comes from no Secret")
+                .pointing_to(self.place_of_setting(&["requirepass"]))
+                .fixed_by("Take the password from a Secret."));
         };
-        found.sort_by_key(|source| (rank(source), source.value.len()));
-        if found
+
+        let is_ambiguous = candidates
             .iter()
-            .any(|other| rank(other) == rank(&found[0]) && !other.value.contains(&found[0].value))
-        {
+            .any(|other| other.rank() == best.rank() && !other.value.contains(&best.value));
+        if is_ambiguous {
             return Err(Failure::skipped(format!(
                 "the manifests do not show which of {} Secret keys is the password",
-                found.len()
+                candidates.len()
             )));
         }
-        let missing = || {
-            Failure::violated("the password comes from no Secret")
-                .pointing_to(self.place_of_setting(&["requirepass"]))
-                .fixed_by("Take the password from a Secret.")
-        };
-        found.into_iter().next().ok_or_else(missing)
+        Ok(candidates.remove(0))
     }
 
-    /// The Redis pod must mount the password, and other users must not be able to read that file.
+    /// Fails unless the Redis pod mounts the password as a file that other users cannot read.
     fn password_is_mounted_privately(&self) -> Step {
-        let (Source { secret, key, .. }, object) = (self.password_source()?, self.redis_object()?);
+        let PasswordSource { secret, key, .. } = self.password_source()?;
+        let object = self.redis_object()?;
         let modes = Workload::of(&object)
             .map(|workload| mounted_modes(&workload, &secret.name, &key))
             .unwrap_or_default();
         if modes.is_empty() {
-            let change = "Mount the Secret as a volume with `defaultMode: 0400`, for a pod with \
-                          an `fsGroup`.";
-            return Err(Failure::violated_at(
-                object.place.clone(),
-                format!("{secret} is not mounted as a file"),
-            )
-            .fixed_by(change));
+            let message = format!("{secret} is not mounted as a file");
+            let fix = "Mount the Secret as a volume with `defaultMode: 0400`, for a pod with an \
+                       `fsGroup`.";
+            return Err(Failure::violated_at(object.place.clone(), message).fixed_by(fix));
         }
-        let readable = |(mode, volume): &(u64, String)| {
-            let seen = format!(
+
+        let mut failures = Vec::new();
+        for (mode, volume_pointer) in modes {
+            if mode & ACCESS_FOR_OTHERS == 0 {
+                continue;
+            }
+            let place = object.place_of(&format!("{volume_pointer}/secret/defaultMode"));
+            let message = format!(
                 "{secret} is mounted with mode {mode:04o}: every user of the container can read it"
             );
-            Failure::violated_at(object.place_of(&format!("{volume}/secret/defaultMode")), seen)
-                .titled(&format!(
-                    "the password file has mode {mode:04o}, so every user can read it"
-                ))
-                .fixed_by("Give its files the mode 0400.")
-        };
-        Failure::all(modes.iter().filter(|(mode, _)| mode & 0o007 != 0).map(readable))
+            let title = format!("the password file has mode {mode:04o}, so every user can read it");
+            let failure = Failure::violated_at(place, message).titled(&title);
+            failures.push(failure.fixed_by("Give its files the mode 0400."));
+        }
+        Failure::all(failures)
     }
 }
 
-/// The mode and the volume of each file in which a container of the pod sees this key of a Secret.
+/// Returns the entries that hold this password in the Secret that it comes from. There are none if
+/// it comes from anything but a Secret of the set.
+fn secret_entries_holding(set: &ManifestSet, password: &Password) -> Vec<PasswordSource> {
+    let (Some((source, _)), Some(wanted)) = (&password.source, &password.value) else {
+        return Vec::new();
+    };
+    let Some(secret) = set.get(source).filter(|object| object.kind() == "Secret") else {
+        return Vec::new();
+    };
+
+    // Search by value, because a mounted file may have another name than its key.
+    let mut entries = Vec::new();
+    for (key, (value, pointer)) in secret.entries() {
+        let value = value.trim().to_owned();
+        if value == wanted.trim() {
+            entries.push(PasswordSource { secret: secret.key(), key, pointer, value });
+        }
+    }
+    entries
+}
+
+/// Returns the mode of each file in which a container of the pod sees this key of a Secret, with
+/// the JSON pointer to its volume.
 fn mounted_modes(workload: &Workload<'_>, secret: &str, key: &str) -> Vec<(u64, String)> {
     let mounts = workload.containers().flat_map(|container| container.items("volumeMounts"));
+
     let mut modes = Vec::new();
-    for (pointer, volume) in
-        mounts.filter_map(|(_, mount)| workload.volume(json::text(mount, "/name")))
-    {
-        let default = volume["secret"]["defaultMode"]
-            .as_u64()
-            .or(volume["projected"]["defaultMode"].as_u64())
-            .unwrap_or(0o644);
-        let sources = json::list(volume, "/projected/sources")
-            .iter()
-            .chain([volume])
-            .map(|source| &source["secret"]);
-        for source in
-            sources.filter(|source| source["secretName"] == secret || source["name"] == secret)
-        {
-            let items = json::list(source, "/items");
-            let listed = items
-                .iter()
-                .filter(|item| item["key"] == key)
-                .map(|item| item["mode"].as_u64().unwrap_or(default));
-            modes.extend(
-                listed
-                    .chain(items.is_empty().then_some(default))
-                    .map(|mode| (mode, pointer.clone())),
-            );
+    for (_, mount) in mounts {
+        let Some((pointer, volume)) = workload.volume(json::text(mount, "/name")) else { continue };
+        for mode in modes_in_volume(volume, secret, key) {
+            modes.push((mode, pointer.clone()));
+        }
+    }
+    modes
+}
+
+/// Returns the mode of each file for this key of a Secret in a `secret` or `projected` volume.
+fn modes_in_volume(volume: &Value, secret: &str, key: &str) -> Vec<u64> {
+    let default_mode = volume["secret"]["defaultMode"]
+        .as_u64()
+        .or(volume["projected"]["defaultMode"].as_u64())
+        .unwrap_or(DEFAULT_FILE_MODE);
+
+    let mut modes = Vec::new();
+    for source in json::list(volume, "/projected/sources").iter().chain([volume]) {
+        let source = &source["secret"];
+        if source["secretName"] != secret && source["name"] != secret {
+            continue;
+        }
+
+        // Without `items`, every key of the Secret becomes a file.
+        let items = json::list(source, "/items");
+        if items.is_empty() {
+            modes.push(default_mode);
+        }
+        for item in items.iter().filter(|item| item["key"] == key) {
+            modes.push(item["mode"].as_u64().unwrap_or(default_mode));
         }
     }
     modes
@@ -165,16 +209,18 @@ async fn the_secret_is_mounted(world: &mut World) -> Step {
 /// repository.
 #[then("the password is not a placeholder")]
 async fn the_password_is_no_placeholder(world: &mut World) -> Step {
-    let Source { secret, pointer, value, .. } = world.stage.password_source()?;
+    let PasswordSource { secret, pointer, value, .. } = world.stage.password_source()?;
     let written = world.stage.written()?;
-    world.premise(Premise::AtLeastOne("password in the manifests"), written.get(&secret).is_some());
-    match written.get(&secret).filter(|_| is_placeholder(&value)) {
-        Some(object) => Err(Failure::violated_at(
-            object.place_of(&pointer),
-            format!("{secret} holds a placeholder; generate a password"),
-        )),
-        None => Ok(()),
+    let written_secret = written.get(&secret);
+    world.premise(Premise::AtLeastOne("password in the manifests"), written_secret.is_some());
+
+    if let Some(object) = written_secret
+        && is_placeholder(&value)
+    {
+        let message = format!("{secret} holds a placeholder; generate a password");
+        return Err(Failure::violated_at(object.place_of(&pointer), message));
     }
+    Ok(())
 }
 
 /// Connects without a password and with a wrong one, also as each ACL user with `nopass`. Each
@@ -193,7 +239,8 @@ async fn every_redis_refuses(world: &mut World) -> Step {
     Failure::all(failures)
 }
 
-/// A user that gets in and may not use keys, as one for probes, is only named beside the tick.
+/// Tries each named ACL user that may need no password, and returns a failure for each that can use
+/// keys. A user that gets in but cannot use keys, such as one for probes, only gets a caveat.
 async fn try_named_users(world: &mut World, member: &Instance) -> Step<Vec<Failure>> {
     let client = world.client().await?;
     let users = Users::of(&client, &member.endpoint, &member.server.config).await?;
@@ -220,19 +267,14 @@ async fn try_named_users(world: &mut World, member: &Instance) -> Step<Vec<Failu
                 );
             }
             Admission::UsesKeys => {
-                let failure = Failure::violated(format!(
-                    "{} lets the ACL user {user} in with any password",
-                    member.name
-                ));
-                let change = format!(
+                let message =
+                    format!("{} lets the ACL user {user} in with any password", member.name);
+                let place = world.stage.place_of_setting(&["aclfile", "user"]);
+                let fix = format!(
                     "Give the clients of the ACL user {user} a password. Then replace its \
                      `nopass` by that password."
                 );
-                failures.push(
-                    failure
-                        .pointing_to(world.stage.place_of_setting(&["aclfile", "user"]))
-                        .fixed_by(change),
-                );
+                failures.push(Failure::violated(message).pointing_to(place).fixed_by(fix));
             }
             Admission::Unknown(reason) => return Err(no_answer(member, &reason)),
         }
@@ -247,27 +289,27 @@ fn no_answer(member: &Instance, reason: &str) -> Failure {
 impl World {
     /// Fails if the user `default` gets in without its password.
     pub(in crate::scenario::steps) async fn password_is_required(&mut self) -> Step {
+        const LOGINS: [(&str, Option<&str>); 2] =
+            [("without a password", None), ("with a wrong password", Some(WRONG_PASSWORD))];
+
         let client = self.client().await?;
+        let default_user = Stranger::default();
         let mut failures = Vec::new();
         for member in self.every_redis().await? {
-            for (given, password) in
-                [("without a password", None), ("with a wrong password", Some(WRONG_PASSWORD))]
-            {
-                let seen = match Stranger::default()
-                    .try_keys_with(&client, &member.endpoint, password)
-                    .await?
-                {
+            for (login, password) in LOGINS {
+                let admission =
+                    default_user.try_keys_with(&client, &member.endpoint, password).await?;
+                let reaction = match admission {
                     Admission::Refused => continue,
                     Admission::Unknown(reason) => return Err(no_answer(&member, &reason)),
                     Admission::Restricted => "lets a client in",
                     Admission::UsesKeys => "answers GET",
                 };
-                let failure = Failure::violated(format!("{} {seen} {given}", member.name));
-                failures.push(failure.pointing_to(self.stage.place_of_setting(&[
-                    "aclfile",
-                    "user",
-                    "requirepass",
-                ])));
+
+                let message = format!("{} {reaction} {login}", member.name);
+                let place = self.stage.place_of_setting(&["aclfile", "user", "requirepass"]);
+                failures.push(Failure::violated(message).pointing_to(place));
+                // One failure for each Redis is enough.
                 break;
             }
         }
@@ -281,65 +323,74 @@ impl World {
 async fn the_password_is_in_a_file(world: &mut World) -> Step {
     world.asks_one_workload()?;
     world.stage.password_is_mounted_privately()?;
-    let (redis, object, container) =
-        (world.stage.redis()?, world.stage.redis_object()?, world.stage.redis_container().await?);
+
+    let redis = world.stage.redis()?;
+    let object = world.stage.redis_object()?;
+    let container = world.stage.redis_container().await?;
     let mounts = json::list(&object.json, &format!("{}/volumeMounts", redis.container_pointer()));
     let folders = mounts.iter().map(|mount| json::text(mount, "/mountPath")).chain(["/tmp"]);
-    // The password goes by standard input, so that no process list shows it.
+
+    // The script prints each world-readable file that contains the password, and then `searched`.
+    // It reads the password from standard input, so that no process list shows it.
     let script = "read -r password; find -L \"$@\" -type f -perm -004 | while read -r file; do \
                   printf '%s\\n' \"$password\" | grep -lF -f - \"$file\"; done; echo searched";
     let command: Vec<&str> = ["sh", "-c", script, "sh"].into_iter().chain(folders).collect();
     let password = world.stage.password_source()?.value + "\n";
     let output =
         world.stage.target().await?.exec(&container, &command, password.as_bytes()).await?;
-    match String::from_utf8_lossy(&output.stdout).lines().collect::<Vec<_>>()[..] {
-        [] => Err(Failure::broken(format!(
-            "cannot search {container}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        ))),
-        [_] => Ok(()),
-        [ref copies @ .., _] => {
-            let seen = format!(
-                "the password is also in {}, which every user of the container can read",
-                copies.join(", ")
-            );
-            let failure = Failure::violated(seen)
-                .titled("a copy of the password is in a file that every user can read");
-            Err(match writer_without_umask(&object, copies[0]) {
-                Some((name, place)) => failure.pointing_to(Some(place)).fixed_by(format!(
-                    "Let the user of Redis own the file. Then run `umask 077` first in container \
-                     {name}: each container has its own umask."
-                )),
-                None => failure.pointing_to(world.stage.place_in_config_maps(copies[0])).fixed_by(
-                    format!(
-                        "Let the user of Redis own {}, with the mode 600, in each script that \
-                         writes it.",
-                        copies.join(" and ")
-                    ),
-                ),
-            })
-        }
-    }
+
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let lines: Vec<&str> = stdout.lines().collect();
+    let Some((_last_line, copies)) = lines.split_last() else {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(Failure::broken(format!("cannot search {container}: {stderr}")));
+    };
+    if copies.is_empty() { Ok(()) } else { Err(readable_copies(&world.stage, &object, copies)) }
 }
 
-/// The name and the command of the first container that names a file and sets no umask.
+/// Returns the violation for world-readable files that contain the password. `copies` has their
+/// paths and must not be empty.
+fn readable_copies(stage: &Stage, workload: &Object, copies: &[&str]) -> Failure {
+    let message = format!(
+        "the password is also in {}, which every user of the container can read",
+        copies.join(", ")
+    );
+    let failure = Failure::violated(message)
+        .titled("a copy of the password is in a file that every user can read");
+
+    if let Some((container, place)) = writer_without_umask(workload, copies[0]) {
+        return failure.pointing_to(Some(place)).fixed_by(format!(
+            "Let the user of Redis own the file. Then run `umask 077` first in container \
+             {container}: each container has its own umask."
+        ));
+    }
+    failure.pointing_to(stage.place_in_config_maps(copies[0])).fixed_by(format!(
+        "Let the user of Redis own {}, with the mode 600, in each script that writes it.",
+        copies.join(" and ")
+    ))
+}
+
+/// Finds the first container whose `command` or `args` mention the file and set no umask. Returns
+/// its name and the location of that field.
 fn writer_without_umask(workload: &Object, file: &str) -> Option<(String, Place)> {
-    let pod = Workload::of(workload)?.pod_spec();
+    let pod_spec = Workload::of(workload)?.pod_spec();
     for list in ["initContainers", "containers"] {
-        for (pointer, container) in workload.items_at(&format!("{pod}/{list}")) {
-            let has = |field: &str, text: &str| container[field].to_string().contains(text);
-            let sets_umask = has("command", "umask") || has("args", "umask");
-            if let Some(field) =
-                ["command", "args"].into_iter().find(|field| has(field, file) && !sets_umask)
-            {
-                return Some((
-                    json::text(container, "/name").to_owned(),
-                    workload.place_of(&format!("{pointer}/{field}")),
-                ));
+        for (pointer, container) in workload.items_at(&format!("{pod_spec}/{list}")) {
+            if command_field_with(container, "umask").is_some() {
+                continue;
+            }
+            if let Some(field) = command_field_with(container, file) {
+                let name = json::text(container, "/name").to_owned();
+                return Some((name, workload.place_of(&format!("{pointer}/{field}"))));
             }
         }
     }
     None
+}
+
+/// Returns the first of a container's fields `command` and `args` that contains the text.
+fn command_field_with(container: &Value, text: &str) -> Option<&'static str> {
+    ["command", "args"].into_iter().find(|&field| container[field].to_string().contains(text))
 }
 
 declare!(runs_with_an_awkward_password: StartsRedis);
@@ -347,7 +398,7 @@ declare!(runs_with_an_awkward_password: StartsRedis);
 /// waits until Redis is ready.
 #[given("Redis runs with a password full of special characters")]
 async fn runs_with_an_awkward_password(world: &mut World) -> Step {
-    runs_with_the_password(world, AWKWARD).await
+    runs_with_the_password(world, SPECIAL_CHARACTERS_PASSWORD).await
 }
 
 declare!(runs_with_a_base64_password: StartsRedis);
@@ -355,31 +406,32 @@ declare!(runs_with_a_base64_password: StartsRedis);
 /// until Redis is ready.
 #[given("Redis runs with a base64 password")]
 async fn runs_with_a_base64_password(world: &mut World) -> Step {
-    runs_with_the_password(world, BASE64).await
+    runs_with_the_password(world, BASE64_PASSWORD).await
 }
 
-/// Replaces the password in every Secret. A configuration file, or the exporter's file of
-/// passwords, has it in quotes.
+/// Replaces the password in every Secret.
 fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
     for secret in set.objects.iter_mut().filter(|object| object.kind() == "Secret") {
         for (key, (value, _)) in secret.entries() {
             let replaced = if value.trim() == old {
                 new.to_owned()
             } else {
+                // A configuration file, or the exporter's file of passwords, has it in quotes.
                 value.replace(&json!(old).to_string(), &json!(new).to_string())
             };
-            if replaced != value {
-                secret.json["stringData"][&key] = json!(replaced);
-                secret
-                    .json
-                    .get_mut("data")
-                    .and_then(Value::as_object_mut)
-                    .map(|data| data.shift_remove(&key));
+            if replaced == value {
+                continue;
+            }
+
+            secret.json["stringData"][&key] = json!(replaced);
+            if let Some(data) = secret.json.get_mut("data").and_then(Value::as_object_mut) {
+                data.shift_remove(&key);
             }
         }
     }
 }
 
+/// Applies the manifests with this password, and waits until Redis is ready.
 async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
     world.stage.evidence().secret(password);
     world
@@ -388,34 +440,52 @@ async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
             stage.password_source().map(|old| replace_password(set, &old.value, password))
         })
         .await?;
-    let (set, roles, redis) = (world.stage.set()?, world.stage.roles()?, world.stage.redis()?.role);
+    let breaking_sed = find_sed_that_breaks(&world.stage, password)?;
+
+    let Err(failure) = world.redis_becomes_ready(None).await else { return Ok(()) };
+    match breaking_sed {
+        Some(place) if failure.is_violation() => {
+            let message =
+                format!("{failure}; sed takes characters of the password for its own syntax");
+            let fix = "Append the password to the config file with `printf`, in quotes, and not \
+                       with `sed`.";
+            Err(Failure::violated_at(place, message)
+                .titled("sed breaks a password with special characters")
+                .fixed_by(fix))
+        }
+        _ => Err(failure),
+    }
+}
+
+/// Returns the location of the first `sed` command of a Redis or Sentinel that cannot insert this
+/// password.
+fn find_sed_that_breaks(stage: &Stage, password: &str) -> Step<Option<Place>> {
+    let set = stage.set()?;
+    let roles = stage.roles()?;
+    let redis = stage.redis()?.role;
     let index = Index::of(&set);
     let usage = Usage::default();
     let facts = Facts::new(&index, &roles, &redis, &usage);
-    let is_special = |rest: &str| {
-        rest.starts_with(|delimiter: char| {
-            delimiter.is_ascii_punctuation()
-                && (password.contains(delimiter) || password.contains('&'))
-        })
-    };
-    let substitutes = |line: &str| {
-        line.contains("sed ")
-            && mentions(line, &[Kind::Password])
-            && line.split("\"s").skip(1).any(is_special)
-    };
-    let sed =
-        roles.servers().flat_map(|server| facts.lines(server)).find(|(line, _)| substitutes(line));
-    match (world.redis_becomes_ready(None).await, sed) {
-        (Err(failure), Some((_, place))) if failure.is_violation() => Err(Failure::violated_at(
-            place,
-            format!("{failure}; sed takes characters of the password for its own syntax"),
-        )
-        .titled("sed breaks a password with special characters")
-        .fixed_by(
-            "Append the password to the config file with `printf`, in quotes, and not with `sed`.",
-        )),
-        (ready, _) => ready,
+
+    let breaking_line = roles
+        .servers()
+        .flat_map(|server| facts.lines(server))
+        .find(|(line, _)| is_sed_that_breaks(line, password));
+    Ok(breaking_line.map(|(_, place)| place))
+}
+
+/// Whether the line inserts a password with a command such as `sed "s/…/$PASSWORD/"`, and this
+/// password contains the delimiter of that command or `&`.
+fn is_sed_that_breaks(line: &str, password: &str) -> bool {
+    if !line.contains("sed ") || !mentions(line, &[Kind::Password]) {
+        return false;
     }
+
+    line.split("\"s")
+        .skip(1)
+        .filter_map(|after_command| after_command.chars().next())
+        .filter(char::is_ascii_punctuation)
+        .any(|delimiter| password.contains(delimiter) || password.contains('&'))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! Steps about who reaches Redis. The allowed pods have the labels of their workloads or of the
-//! document, never those of a policy.
+//! Steps that check which pods can connect to Redis.
+//!
+//! A test pod that must get through takes its labels from its workload, or from the name that the
+//! requirements document gives it. It never takes them from a NetworkPolicy.
 
 use super::{
     others::{Admission, Relation, relations},
@@ -7,7 +9,7 @@ use super::{
 };
 use crate::{
     manifest::{
-        Index, ManifestSet, Place, Workload, json, network_policy::NAMESPACE_NAME, selector,
+        Index, ManifestSet, Place, Roles, Workload, json, network_policy::NAMESPACE_NAME, selector,
     },
     scenario::steps::{
         Failure, Premise, Step, World,
@@ -19,10 +21,11 @@ use cucumber::then;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+/// The labels that usually hold the name of an application.
 const NAME_LABELS: [&str; 3] = ["app", "app.kubernetes.io/name", "app.kubernetes.io/component"];
 
 impl Peer {
-    fn of(workload: &Workload<'_>) -> Self {
+    fn for_workload(workload: &Workload<'_>) -> Self {
         Self {
             namespace: workload.object.namespace().into(),
             labels: json::texts(&json!(workload.labels()), ""),
@@ -30,8 +33,8 @@ impl Peer {
         }
     }
 
-    /// A pod of an application that a document only names. It has that name under each of the usual
-    /// labels.
+    /// A pod of an application that is not in the manifests. It has its name under each of the
+    /// usual labels.
     fn named(namespace: &str, name: &str) -> Self {
         Self {
             namespace: namespace.into(),
@@ -45,8 +48,8 @@ impl Peer {
     }
 }
 
-/// Connections of unrelated pods, from Redis' namespace and from another.
-fn strangers(redis: &Redis, port: u16) -> [Connection; 2] {
+/// Connections that must fail: from an unrelated pod in Redis' namespace, and from one in another.
+fn unrelated_connections(redis: &Redis, port: u16) -> [Connection; 2] {
     [redis.workload.namespace.as_str(), "unrelated"].map(|namespace| Connection {
         from: Peer::new(namespace, "app", "unrelated"),
         port,
@@ -54,108 +57,143 @@ fn strangers(redis: &Redis, port: u16) -> [Connection; 2] {
     })
 }
 
-/// Whether it has this name, or a label that has it as its value.
+/// Whether the workload has this name, or any label with this value.
 fn has_name(workload: &Workload<'_>, name: &str) -> bool {
     workload.object.name() == name || workload.labels().values().any(|value| value == name)
 }
 
-fn workload_named(set: &ManifestSet, name: &str) -> Option<Peer> {
-    set.workloads()
-        .find(|workload| workload.lasts() && has_name(workload, name))
-        .map(|workload| Peer::of(&workload))
+fn has_name_label(workload: &Workload<'_>, name: &str) -> bool {
+    NAME_LABELS.iter().any(|label| workload.labels().get(*label) == Some(&json!(name)))
 }
 
-/// Connections that must fail, from the workloads other than Prometheus and this application. A job
-/// may use Redis, as a backup does.
-async fn other_applications(world: &mut World, application: &str) -> Step<Vec<Connection>> {
+/// Returns the first long-running workload that has this name.
+fn find_workload<'set>(set: &'set ManifestSet, name: &str) -> Option<Workload<'set>> {
+    set.workloads().find(|workload| workload.lasts() && has_name(workload, name))
+}
+
+fn peer_of_workload(set: &ManifestSet, name: &str) -> Option<Peer> {
+    find_workload(set, name).map(|workload| Peer::for_workload(&workload))
+}
+
+/// Returns a peer for the workload of each Redis, Sentinel and exporter.
+fn server_peers(set: &ManifestSet, roles: &Roles) -> Vec<Peer> {
+    let server_keys = roles.servers().map(|server| &server.id.workload);
+    let exporter_keys = roles.exporters.iter().map(|exporter| &exporter.id.workload);
+    server_keys
+        .chain(exporter_keys)
+        .filter_map(|key| Workload::of(set.get(key)?))
+        .map(|workload| Peer::for_workload(&workload))
+        .collect()
+}
+
+/// Returns the connections that must fail, from the workloads other than Prometheus and this
+/// application. A job may use Redis, as a backup does.
+async fn connections_of_other_applications(
+    world: &mut World,
+    application: &str,
+) -> Step<Vec<Connection>> {
     let set = world.stage.whole_set().await?;
-    let mut others = relations(world, &set)?;
-    let played = set
-        .workloads()
-        .find(|workload| workload.lasts() && has_name(workload, application))
-        .map(|one| one.object.key());
-    let has_its_label = |one: &Workload<'_>| {
-        NAME_LABELS.iter().any(|label| one.labels().get(*label) == Some(&json!(application)))
-    };
-    others.retain(|(workload, _)| {
-        Some(workload.object.key()) != played && workload.object.name() != application
-    });
-    others.retain(|(workload, _)| !has_its_label(workload) && !has_name(workload, "prometheus"));
-    others.retain(|(workload, relation)| {
-        *relation != Relation::Part && (workload.lasts() || *relation != Relation::Client)
-    });
+    let workloads = relations(world, &set)?;
+    let application_key = find_workload(&set, application).map(|workload| workload.object.key());
+
+    let mut others = Vec::new();
+    for (workload, relation) in workloads {
+        let is_application = Some(workload.object.key()) == application_key
+            || workload.object.name() == application
+            || has_name_label(&workload, application);
+        if is_application || has_name(&workload, "prometheus") {
+            continue;
+        }
+
+        let is_client_job = relation == Relation::Client && !workload.lasts();
+        if relation != Relation::Part && !is_client_job {
+            others.push((workload, relation));
+        }
+    }
 
     let index = Index::of(&set);
     let admission = Admission::of(&index, &world.stage.redis()?.role.server)?;
     Ok(admission.forbidden(world, &others))
 }
 
-/// The labels that a selector asks for.
+/// Returns the labels that a selector requires, each with a value that it accepts.
 fn wanted_labels(selector: &Value) -> BTreeMap<String, String> {
     let mut labels = json::texts(selector, "/matchLabels");
-    for rule in json::list(selector, "/matchExpressions")
-        .iter()
-        .filter(|rule| rule["operator"] == "In" || rule["operator"] == "Exists")
-    {
-        labels.insert(
-            json::text(rule, "/key").into(),
-            rule["values"][0].as_str().unwrap_or("unrelated").into(),
-        );
+    for expression in json::list(selector, "/matchExpressions") {
+        if expression["operator"] == "In" || expression["operator"] == "Exists" {
+            let value = expression["values"][0].as_str().unwrap_or("unrelated");
+            labels.insert(json::text(expression, "/key").into(), value.into());
+        }
     }
     labels
 }
 
-/// The ingress rules of Redis' policies, each with its location.
+/// Returns the ingress rules of Redis' policies, each with its location.
 fn ingress_rules<'set>(set: &'set ManifestSet, redis: &Redis) -> Vec<(Place, &'set Value)> {
-    let policies = redis.role.policies.iter().filter_map(|key| set.get(key));
-    policies
-        .flat_map(|policy| {
-            policy
-                .items_at("/spec/ingress")
-                .map(|(pointer, rule)| (policy.place_of(&pointer), rule))
-        })
-        .collect()
+    let mut rules = Vec::new();
+    for policy in redis.role.policies.iter().filter_map(|key| set.get(key)) {
+        for (pointer, rule) in policy.items_at("/spec/ingress") {
+            rules.push((policy.place_of(&pointer), rule));
+        }
+    }
+    rules
 }
 
-/// A pod that this peer of a policy admits, unless the peer is meant for one of the `expected` pods
-/// or for Prometheus.
-fn unexpected_pod(peer: &Value, own_namespace: &str, expected: &[Peer]) -> Option<Peer> {
-    let mut of_namespace = wanted_labels(&peer["namespaceSelector"]);
-    let namespace = of_namespace
-        .remove(NAMESPACE_NAME)
-        .or_else(|| of_namespace.is_empty().then(|| own_namespace.to_owned()))?;
-    let mut labels = wanted_labels(&peer["podSelector"]);
-    let is_selected = |pod: &Peer| {
-        pod.namespace == namespace && (labels.is_empty() || pod.matches(&peer["podSelector"]))
+/// Makes up a pod that this entry of a rule's `from` admits.
+///
+/// Returns `None` if the entry is meant for one of the `expected` pods or for Prometheus, is an
+/// address range, or selects namespaces by other labels without naming one.
+fn unexpected_pod(entry: &Value, own_namespace: &str, expected: &[Peer]) -> Option<Peer> {
+    let mut namespace_labels = wanted_labels(&entry["namespaceSelector"]);
+    let namespace = match namespace_labels.remove(NAMESPACE_NAME) {
+        Some(name) => name,
+        None if namespace_labels.is_empty() => own_namespace.to_owned(),
+        None => return None,
     };
+
+    let pod_selector = &entry["podSelector"];
+    let mut labels = wanted_labels(pod_selector);
+    let selects_expected_pod = expected
+        .iter()
+        .filter(|pod| pod.namespace == namespace)
+        .any(|pod| labels.is_empty() || pod.matches(pod_selector));
     let is_monitoring =
-        ["prometheus", "monitoring"].iter().any(|name| peer.to_string().contains(name));
-    if !peer["ipBlock"].is_null() || is_monitoring || expected.iter().any(is_selected) {
+        ["prometheus", "monitoring"].iter().any(|name| entry.to_string().contains(name));
+    let is_address_range = !entry["ipBlock"].is_null();
+    if is_address_range || is_monitoring || selects_expected_pod {
         return None;
     }
+
     labels.entry("app".into()).or_insert_with(|| "unrelated".into());
     Some(Peer { namespace, labels, workload: None })
 }
 
-/// The rule that opens the exporter's port to pods other than the `known` ones.
+/// Returns the location of the rule that opens the exporter's port to pods other than the `known`
+/// ones.
 fn rule_for_scrapers<'rule>(
     rules: &'rule [(Place, &Value)],
     port: u16,
     known: &[Peer],
 ) -> Option<&'rule Place> {
-    let has_port = |rule: &Value| {
-        let ports = json::list(rule, "/ports");
-        ports.is_empty()
-            || ports.iter().any(|entry| entry["port"] == port || entry["port"].is_string())
-    };
-    let is_other = |peer: &Value| {
-        peer.get("namespaceSelector").is_some()
-            || !known.iter().any(|pod| pod.matches(&peer["podSelector"]))
-    };
-    rules
-        .iter()
-        .find(|(_, rule)| has_port(rule) && json::list(rule, "/from").iter().any(is_other))
-        .map(|(place, _)| place)
+    for (place, rule) in rules {
+        let admits_unknown_pods =
+            json::list(rule, "/from").iter().any(|entry| may_select_unknown_pods(entry, known));
+        if may_open_port(rule, port) && admits_unknown_pods {
+            return Some(place);
+        }
+    }
+    None
+}
+
+/// Whether an ingress rule covers the port. A named port may be any port.
+fn may_open_port(rule: &Value, port: u16) -> bool {
+    let ports = json::list(rule, "/ports");
+    ports.is_empty() || ports.iter().any(|entry| entry["port"] == port || entry["port"].is_string())
+}
+
+fn may_select_unknown_pods(entry: &Value, known: &[Peer]) -> bool {
+    entry.get("namespaceSelector").is_some()
+        || !known.iter().any(|pod| pod.matches(&entry["podSelector"]))
 }
 
 /// Connects with the labels of each workload that uses Redis. The other workloads of the manifests
@@ -176,18 +214,16 @@ async fn only_its_clients_reach_redis(world: &mut World) -> Step {
     let mut others = Vec::new();
     for (workload, relation) in relations(world, &set)? {
         if clients.contains(&workload.object.key()) && relation != Relation::ClientOfAnother {
-            connections.extend(admission.pods_of(&workload).into_iter().map(|from| Connection {
-                from,
-                port,
-                allowed: true,
-            }));
+            for from in admission.pods_of(&workload) {
+                connections.push(Connection { from, port, allowed: true });
+            }
         } else if !matches!(relation, Relation::Part | Relation::Client) {
             others.push((workload, relation));
         }
     }
     world.premise(Premise::AtLeastOne("client of this Redis"), !connections.is_empty());
 
-    connections.extend(strangers(&redis, port));
+    connections.extend(unrelated_connections(&redis, port));
     connections.extend(admission.forbidden(world, &others));
     admission.state_unknown_peers(world);
     visitors::try_connections(world, connections).await
@@ -197,84 +233,118 @@ async fn only_its_clients_reach_redis(world: &mut World) -> Step {
 /// are their workloads', or their names.
 #[then(expr = "only {string} and Prometheus reach the Redis pods")]
 async fn only_it_and_prometheus_reach_redis(world: &mut World, application: String) -> Step {
-    let (set, redis, roles) = (world.stage.set()?, world.stage.redis()?, world.stage.roles()?);
-    let (namespace, port, rules) =
-        (&redis.workload.namespace, redis.role.server.entrance().0, ingress_rules(&set, &redis));
-    let client =
-        workload_named(&set, &application).unwrap_or_else(|| Peer::named(namespace, &application));
-    let deployed = workload_named(&set, "prometheus");
-    let prometheus = deployed.clone().unwrap_or_else(|| Peer::named("monitoring", "prometheus"));
-    world
-        .stage
-        .note(format!("{application} is played by {client}, and Prometheus by {prometheus}"));
-    let sentinels = roles
-        .sentinels
-        .iter()
-        .map(|sentinel| &sentinel.server)
-        .filter(|server| server.id.workload == redis.workload);
-    let sentinel_ports: Vec<u16> = sentinels.map(|server| server.entrance().0).collect();
-    let metrics = roles
-        .exporters
-        .iter()
-        .find(|exporter| exporter.id.workload == redis.workload)
-        .map(|exporter| exporter.port);
+    let set = world.stage.set()?;
+    let redis = world.stage.redis()?;
+    let roles = world.stage.roles()?;
+    let namespace = &redis.workload.namespace;
+    let rules = ingress_rules(&set, &redis);
 
-    let own = roles
-        .servers()
-        .map(|server| &server.id.workload)
-        .chain(roles.exporters.iter().map(|exporter| &exporter.id.workload));
-    let own = own.filter_map(|key| Some(Peer::of(&Workload::of(set.get(key)?)?)));
-    let expected: Vec<Peer> = own.chain([client.clone(), prometheus.clone()]).collect();
-    let peers = rules.iter().flat_map(|(_, rule)| json::list(rule, "/from"));
-    let others = peers
-        .filter_map(|peer| unexpected_pod(peer, namespace, &expected))
-        .map(|from| Connection { from, port, allowed: false });
-    let strangers = [port]
-        .into_iter()
-        .chain(sentinel_ports.clone())
-        .chain(metrics)
-        .flat_map(|port| strangers(&redis, port));
-    let connections =
-        strangers.chain(others).chain([Connection { from: client.clone(), port, allowed: true }]);
-    let connections = connections.chain(other_applications(world, &application).await?);
-    let reached = visitors::try_connections(world, connections.collect()).await;
-    match &reached {
-        Ok(()) => {
-            // The document's connection string names no Sentinel.
-            let to_sentinels = sentinel_ports.into_iter().map(|port| Connection {
-                from: client.clone(),
-                port,
-                allowed: true,
-            });
-            visitors::try_connections(world, to_sentinels.collect())
-                .await
-                .or_else(|failure| world.warn(failure))?;
-        }
+    let client = peer_of_workload(&set, &application)
+        .unwrap_or_else(|| Peer::named(namespace, &application));
+    let deployed_prometheus = peer_of_workload(&set, "prometheus");
+    let is_prometheus_deployed = deployed_prometheus.is_some();
+    let prometheus = deployed_prometheus.unwrap_or_else(|| Peer::named("monitoring", "prometheus"));
+    let note = format!("{application} is played by {client}, and Prometheus by {prometheus}");
+    world.stage.note(note);
+    let mut expected = server_peers(&set, &roles);
+    expected.extend([client.clone(), prometheus.clone()]);
+
+    let ports = RedisPodPorts::new(&redis, &roles);
+    let mut connections = forbidden_connections(&redis, &ports, &rules, &expected);
+    connections.push(Connection { from: client.clone(), port: ports.redis, allowed: true });
+    connections.extend(connections_of_other_applications(world, &application).await?);
+    let redis_result = visitors::try_connections(world, connections).await;
+    match &redis_result {
+        Ok(()) => warn_unless_sentinels_are_reached(world, &client, &ports.sentinels).await?,
+        // The exporter is still checked, so that both violations are reported.
         Err(failure) if failure.is_violation() => {}
-        Err(_) => return reached,
+        Err(_) => return redis_result,
     }
 
-    let Some(port) = metrics else { return reached };
-    let scraped = visitors::try_connections(
-        world,
-        vec![Connection { from: prometheus.clone(), port, allowed: true }],
-    )
-    .await;
-    let scraped = match (scraped, rule_for_scrapers(&rules, port, &expected)) {
-        // The document does not say where Prometheus runs.
-        (Err(failure), Some(rule)) if failure.is_violation() && deployed.is_none() => {
-            let text = format!(
-                "{prometheus} does not reach port {port}; check that this rule admits your \
-                 Prometheus"
-            );
-            world.warn(
-                Failure::violated_at(rule.clone(), text)
-                    .titled(&format!("Prometheus may not reach port {port} of the exporter")),
-            )
+    let Some(exporter_port) = ports.exporter else { return redis_result };
+    let scrape = Connection { from: prometheus.clone(), port: exporter_port, allowed: true };
+    let mut scrape_result = visitors::try_connections(world, vec![scrape]).await;
+    // The document does not say where Prometheus runs, so a rule may admit the real one.
+    if scrape_result.as_ref().is_err_and(Failure::is_violation)
+        && !is_prometheus_deployed
+        && let Some(rule) = rule_for_scrapers(&rules, exporter_port, &expected)
+    {
+        scrape_result = world.warn(scrape_warning(&prometheus, exporter_port, rule));
+    }
+    Failure::all([redis_result, scrape_result].into_iter().filter_map(Result::err))
+}
+
+/// The ports of the servers that run in the pods of Redis.
+struct RedisPodPorts {
+    redis: u16,
+    sentinels: Vec<u16>,
+    exporter: Option<u16>,
+}
+
+impl RedisPodPorts {
+    fn new(redis: &Redis, roles: &Roles) -> Self {
+        let sentinels = roles
+            .sentinels
+            .iter()
+            .filter(|sentinel| sentinel.server.id.workload == redis.workload)
+            .map(|sentinel| sentinel.server.entrance().0)
+            .collect();
+        let exporter = roles
+            .exporters
+            .iter()
+            .find(|exporter| exporter.id.workload == redis.workload)
+            .map(|exporter| exporter.port);
+        Self { redis: redis.role.server.entrance().0, sentinels, exporter }
+    }
+
+    fn all(&self) -> Vec<u16> {
+        let mut ports = vec![self.redis];
+        ports.extend(&self.sentinels);
+        ports.extend(self.exporter);
+        ports
+    }
+}
+
+/// Returns the connections that must fail: from unrelated pods to every port, and to Redis from
+/// the pods that the rules admit besides the `expected` ones.
+fn forbidden_connections(
+    redis: &Redis,
+    ports: &RedisPodPorts,
+    rules: &[(Place, &Value)],
+    expected: &[Peer],
+) -> Vec<Connection> {
+    let mut connections = Vec::new();
+    for port in ports.all() {
+        connections.extend(unrelated_connections(redis, port));
+    }
+    for entry in rules.iter().flat_map(|(_, rule)| json::list(rule, "/from")) {
+        if let Some(from) = unexpected_pod(entry, &redis.workload.namespace, expected) {
+            connections.push(Connection { from, port: ports.redis, allowed: false });
         }
-        (scraped, _) => scraped,
-    };
-    Failure::all(reached.err().into_iter().chain(scraped.err()))
+    }
+    connections
+}
+
+/// A blocked Sentinel is only a warning, because the document's connection string names no
+/// Sentinel.
+async fn warn_unless_sentinels_are_reached(
+    world: &mut World,
+    client: &Peer,
+    ports: &[u16],
+) -> Step {
+    let connections = ports
+        .iter()
+        .map(|&port| Connection { from: client.clone(), port, allowed: true })
+        .collect();
+    visitors::try_connections(world, connections).await.or_else(|failure| world.warn(failure))
+}
+
+fn scrape_warning(prometheus: &Peer, port: u16, rule: &Place) -> Failure {
+    let message = format!(
+        "{prometheus} does not reach port {port}; check that this rule admits your Prometheus"
+    );
+    Failure::violated_at(rule.clone(), message)
+        .titled(&format!("Prometheus may not reach port {port} of the exporter"))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! Steps about TLS: whom clients trust, and who answers without it.
+//! Steps that give Redis a certificate, turn TLS on, and check that no server answers without it.
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
+    manifest::Place,
     plan::spec::declare,
     scenario::{
         runbook::Block,
@@ -16,17 +17,27 @@ use crate::{
                 variants::{access::TLS_SECRET, configure},
             },
             words::unescaped,
+            world::runtime::Instance,
         },
     },
-    survival::traffic::{Answer, Endpoint, Verify, was_not_sent},
+    survival::traffic::{Answer, Client, Endpoint, Verify, was_not_sent},
 };
 use cucumber::{given, then, when};
 use std::collections::BTreeSet;
 use tempfile::TempPath;
 
+/// A shell script that writes a self-signed certificate to `$CERTIFICATE` and its key to `$KEY`.
+const CERTIFICATE_FILES_SCRIPT: &str = "\
+    mkdir -p -- \"$(dirname -- \"$CERTIFICATE\")\" \"$(dirname -- \"$KEY\")\"\n\
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 \
+    -subj /CN=redis -keyout \"$KEY\" -out \"$CERTIFICATE\"\n";
+
+/// The state of a listening socket in `/proc/net/tcp`.
+const TCP_LISTEN: &str = "0A";
+
 impl Stage {
-    /// The namespaces of the manifests and nothing else: what a document lays into them before it
-    /// applies the rest has a place.
+    /// Applies only the namespaces of the manifests, so that a runbook can create objects in them
+    /// before the rest is applied.
     pub(in crate::scenario::steps) async fn only_namespaces_are_there(&mut self) -> Step {
         let set = self.rendered(".").await?;
         let mut namespaces = self.namespaces_in_no_file(&set.objects).await?;
@@ -43,28 +54,19 @@ impl Stage {
 async fn a_certificate_is_in(world: &mut World, certificate: String, key: String) -> Step {
     world.stage.only_namespaces_are_there().await?;
     let folder = world.stage.evidence().folder().to_owned();
-    let leaves = |file: &&String| {
-        world.stage.trust().is_confined() && (file.starts_with('/') || file.contains(".."))
-    };
-    if let Some(file) = [&certificate, &key].into_iter().find(leaves) {
-        return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
+    for file in [&certificate, &key] {
+        let may_leave_folder = file.starts_with('/') || file.contains("..");
+        if world.stage.trust().is_confined() && may_leave_folder {
+            return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
+        }
     }
-    // The key is no evidence.
-    world.data.passing.push(
-        TempPath::try_from_path(folder.join(&key))
-            .map_err(|error| Failure::broken(error.to_string()))?,
-    );
-    let make = "mkdir -p -- \"$(dirname -- \"$CERTIFICATE\")\" \"$(dirname -- \
-                \"$KEY\")\"\nopenssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 \
-                -nodes -days 2 -subj /CN=redis -keyout \"$KEY\" -out \"$CERTIFICATE\"\n"
-        .to_owned();
-    let block = Block {
-        place: world.stage.case.scenario.place.clone(),
-        heading: String::new(),
-        id: None,
-        text: make,
-        edits: Vec::new(),
-    };
+
+    // The key must not stay among the evidence, so its file is temporary.
+    let key_file = TempPath::try_from_path(folder.join(&key))
+        .map_err(|error| Failure::broken(error.to_string()))?;
+    world.data.passing.push(key_file);
+
+    let block = script_block(&world.stage, CERTIFICATE_FILES_SCRIPT.to_owned());
     runbook::run_block(
         world,
         "making a certificate",
@@ -75,55 +77,73 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
     .await
 }
 
+/// Wraps a script in a runbook block that has the location of the scenario.
+fn script_block(stage: &Stage, script: String) -> Block {
+    Block {
+        place: stage.case.scenario.place.clone(),
+        heading: String::new(),
+        id: None,
+        text: script,
+        edits: Vec::new(),
+    }
+}
+
 declare!(redis_has_a_certificate: RunsRunbook);
 /// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the
 /// Secret `redis-tls`.
 #[given("Redis has a certificate")]
 async fn redis_has_a_certificate(world: &mut World) -> Step {
     match the_runbook_is_carried_out(world, CERTIFICATE_PROCEDURE.into()).await {
-        Err(failure) if failure.cause().is_some_and(|cause| cause.absent) => {}
-        done => return done,
+        Err(failure) if failure.cause().is_some_and(|cause| cause.absent) => {
+            generate_certificate_secret(world).await
+        }
+        result => result,
     }
-    let (namespace, roles) = (world.stage.redis()?.workload.namespace, world.stage.roles()?);
+}
+
+/// Creates the TLS Secret, with a self-signed certificate for the Services of Redis and Sentinel
+/// and for the pods behind them.
+async fn generate_certificate_secret(world: &mut World) -> Step {
+    let namespace = world.stage.redis()?.workload.namespace;
+    let roles = world.stage.roles()?;
     let services: BTreeSet<&str> = roles
         .servers()
         .flat_map(|server| &server.services)
         .map(|service| service.key.name.as_str())
         .collect();
-    let hosts = services.iter().map(|service| format!("{service}.{namespace}.svc.cluster.local"));
-    let text = format!(
-        "printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\nopenssl req -config \
-         openssl.cnf -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj \
-         /CN=redis -addext \"subjectAltName=DNS:localhost$NAMES\" -keyout tls.key -out \
-         tls.crt\ncp tls.crt ca.crt\nkubectl create secret generic {TLS_SECRET} -n \"$NAMESPACE\" \
+
+    let script = format!(
+        "printf '[req]\\ndistinguished_name=name\\n[name]\\n' > openssl.cnf\n\
+         openssl req -config openssl.cnf -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 \
+         -nodes -days 2 -subj /CN=redis -addext \"subjectAltName=DNS:localhost$NAMES\" \
+         -keyout tls.key -out tls.crt\n\
+         cp tls.crt ca.crt\n\
+         kubectl create secret generic {TLS_SECRET} -n \"$NAMESPACE\" \
          --from-file=ca.crt --from-file=tls.crt --from-file=tls.key\n"
     );
-    let block = Block {
-        place: world.stage.case.scenario.place.clone(),
-        heading: String::new(),
-        id: None,
-        text,
-        edits: Vec::new(),
-    };
+    let block = script_block(&world.stage, script);
     let folder = tempfile::tempdir()
         .map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
+
     let doubt = "TLS may not work with a generated certificate (add a block `# runbook: \
                  tls-certificates` to README.md)";
     world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Hinders, "certificate", doubt));
-    world
-        .stage
-        .note(format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt"));
+    let note = format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt");
+    world.stage.note(note);
+
     let target = world.stage.target().await?;
-    let names: String = hosts
-        .map(|host| target.host(&host))
-        .map(|host| format!(",DNS:{host},DNS:*.{host}"))
-        .collect();
+    let mut alternative_names = String::new();
+    for service in services {
+        let host = target.host(&format!("{service}.{namespace}.svc.cluster.local"));
+        alternative_names.push_str(&format!(",DNS:{host},DNS:*.{host}"));
+    }
+
     runbook::run_block(
         world,
         "generating a certificate",
         &block,
         folder.path(),
-        &[("NAMES", &names), ("NAMESPACE", &namespace)],
+        &[("NAMES", &alternative_names), ("NAMESPACE", &namespace)],
     )
     .await
 }
@@ -140,95 +160,138 @@ async fn redis_does_not_start_and_logs(world: &mut World, words: String) -> Step
     settings::redis_ends_with(world, &unescaped(&words)).await
 }
 
-/// The listening ports in `/proc/net/tcp` and `/proc/net/tcp6`.
-fn listening(table: &str) -> BTreeSet<u16> {
-    let port = |line: &str| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let (_, port) = fields.get(1)?.rsplit_once(':')?;
-        // The state of a socket that waits for connections.
-        (*fields.get(3)? == "0A").then(|| u16::from_str_radix(port, 16).ok())?
-    };
-    table.lines().filter_map(port).collect()
+/// Returns the listening ports in the text of `/proc/net/tcp` and `/proc/net/tcp6`.
+fn listening_ports(table: &str) -> BTreeSet<u16> {
+    table.lines().filter_map(parse_listening_port).collect()
+}
+
+/// Returns `None` for the header, and for a socket that does not listen.
+fn parse_listening_port(line: &str) -> Option<u16> {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let [_slot, local_address, _remote_address, state, ..] = fields[..] else { return None };
+    if state != TCP_LISTEN {
+        return None;
+    }
+    let (_, hex_port) = local_address.rsplit_once(':')?;
+    u16::from_str_radix(hex_port, 16).ok()
 }
 
 /// Tries every open port of each Redis and Sentinel. Clients must get an answer with TLS and none
 /// without.
 #[then("no Redis and no Sentinel answers without TLS")]
 async fn nobody_answers_without_tls(world: &mut World) -> Step {
-    let (client, place) =
-        (world.client().await?, world.stage.place_of_setting(&["port", "tls-port"]));
-    let service = world.run().await?.service().await?.map(|service| service.host);
-    let generated = world.stage.set()?.generated_certificate();
+    let client = world.client().await?;
+    let place = world.stage.place_of_setting(&["port", "tls-port"]);
+    let service_host = world.run().await?.service().await?.map(|service| service.host);
+    let generated_certificate = world.stage.set()?.generated_certificate();
     // A built-in guarantee also covers the certificate that its document makes.
-    if let Some(holder) = &generated
+    if let Some(holder) = &generated_certificate
         && world.stage.case.is_built_in()
     {
         return Err(Failure::absent(supply(holder)));
     }
 
     let mut failures = Vec::new();
-    for member in [world.every_redis().await?, world.every_sentinel().await?].concat() {
-        let (endpoint, name) = (&member.endpoint, &member.container);
-        // Applications check the name in the certificate. The names in a stand-in prove nothing.
-        let host =
-            member.host.as_ref().map(|host| format!("{host}.{}.svc.cluster.local", name.namespace));
-        let strict = match host.or_else(|| service.clone()) {
-            Some(host) if generated.is_none() => {
-                Endpoint { verify: Verify::Full, ..endpoint.clone() }.certified_as(host)
-            }
-            _ => endpoint.clone(),
+    for instance in [world.every_redis().await?, world.every_sentinel().await?].concat() {
+        // The names in a generated certificate prove nothing, so they are not verified.
+        let endpoint = if generated_certificate.is_some() {
+            instance.endpoint.clone()
+        } else {
+            endpoint_with_verified_name(&instance, service_host.clone())
         };
-        // Without a server, silence would prove nothing.
-        let reply = client.command(&strict, &["PING"]).await?;
-        // Our client prefers a plain port to that of TLS. The search of the ports names it.
-        let lacks_tls = endpoint.tls.is_none() && member.server.tls.is_none();
-        if lacks_tls || !reply.is_pong() {
-            let change = if endpoint.tls.is_none() {
-                "Set `tls-port` on every server."
-            } else {
-                "Use a valid certificate for the names of all pods."
-            };
-            failures.push(
-                Failure::violated(format!("{name} does not answer over TLS: {reply}"))
-                    .titled(&format!("{name} does not answer over TLS"))
-                    .pointing_to(place.clone())
-                    .fixed_by(change),
-            );
-            continue;
-        }
-        let ports = listening(
-            &world.stage.ask(&member.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?,
-        );
-        if !ports.contains(&endpoint.port) {
-            return Err(Failure::broken(format!(
-                "{name} answers on port {}, and is seen to listen on {ports:?}",
-                endpoint.port
-            )));
-        }
-        for port in ports {
-            let stranger = Endpoint { tls: None, ..endpoint.at(endpoint.host.clone(), port) };
-            let reply = client.command(&stranger, &["PING"]).await?;
-            let is_sent_away = match &reply.answer {
-                Answer::Value(_) => false,
-                // A Redis that asks for a password speaks as well.
-                Answer::Refused(why) => was_not_sent(why),
-                Answer::Unknown(_) => true,
-            };
-            if !is_sent_away {
-                let change =
-                    format!("Close port {port}. For Redis and Sentinel, `port 0` does that.");
-                failures.push(
-                    Failure::violated(format!(
-                        "{name} answers without TLS on port {port}: {reply}"
-                    ))
-                    .titled(&format!("{name} answers without TLS on port {port}"))
-                    .pointing_to(place.clone())
-                    .fixed_by(change),
-                );
+
+        // Silence without TLS proves something only if the server answers with TLS.
+        match tls_failure(&client, &instance, &endpoint, place.as_ref()).await? {
+            Some(failure) => failures.push(failure),
+            None => {
+                failures
+                    .extend(plain_port_failures(world, &client, &instance, place.as_ref()).await?);
             }
         }
     }
     Failure::all(failures)
+}
+
+/// Returns an endpoint that checks the name in the certificate, as applications do. The name is
+/// the pod's own, or else that of the Service. Without either, the endpoint is unchanged.
+fn endpoint_with_verified_name(instance: &Instance, service_host: Option<String>) -> Endpoint {
+    let namespace = &instance.container.namespace;
+    let pod_host =
+        instance.host.as_ref().map(|host| format!("{host}.{namespace}.svc.cluster.local"));
+    let endpoint = instance.endpoint.clone();
+    match pod_host.or(service_host) {
+        Some(host) => Endpoint { verify: Verify::Full, ..endpoint }.certified_as(host),
+        None => endpoint,
+    }
+}
+
+/// Sends `PING` to the endpoint. Returns a failure if the server does not answer over TLS.
+async fn tls_failure(
+    client: &Client,
+    instance: &Instance,
+    endpoint: &Endpoint,
+    place: Option<&Place>,
+) -> Step<Option<Failure>> {
+    let reply = client.command(endpoint, &["PING"]).await?;
+    // Our client prefers a plain port to the TLS port. If a server has both, the scan of its ports
+    // reports the plain one.
+    let has_tls = instance.endpoint.tls.is_some() || instance.server.tls.is_some();
+    if has_tls && reply.is_pong() {
+        return Ok(None);
+    }
+
+    let name = &instance.container;
+    let fix = if instance.endpoint.tls.is_none() {
+        "Set `tls-port` on every server."
+    } else {
+        "Use a valid certificate for the names of all pods."
+    };
+    let failure = Failure::violated(format!("{name} does not answer over TLS: {reply}"))
+        .titled(&format!("{name} does not answer over TLS"))
+        .pointing_to(place.cloned())
+        .fixed_by(fix);
+    Ok(Some(failure))
+}
+
+/// Sends `PING` without TLS to every listening port. Returns a failure for each port that answers.
+async fn plain_port_failures(
+    world: &mut World,
+    client: &Client,
+    instance: &Instance,
+    place: Option<&Place>,
+) -> Step<Vec<Failure>> {
+    let name = &instance.container;
+    let endpoint = &instance.endpoint;
+    let sockets = world.stage.ask(&instance.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?;
+    let ports = listening_ports(&sockets);
+    if !ports.contains(&endpoint.port) {
+        return Err(Failure::broken(format!(
+            "{name} answers on port {}, and is seen to listen on {ports:?}",
+            endpoint.port
+        )));
+    }
+
+    let mut failures = Vec::new();
+    for port in ports {
+        let plain_endpoint = Endpoint { tls: None, ..endpoint.at(endpoint.host.clone(), port) };
+        let reply = client.command(&plain_endpoint, &["PING"]).await?;
+        let has_answered = match &reply.answer {
+            Answer::Value(_) => true,
+            // A Redis that asks for a password has answered too.
+            Answer::Refused(reason) => !was_not_sent(reason),
+            Answer::Unknown(_) => false,
+        };
+        if has_answered {
+            let fix = format!("Close port {port}. For Redis and Sentinel, `port 0` does that.");
+            failures.push(
+                Failure::violated(format!("{name} answers without TLS on port {port}: {reply}"))
+                    .titled(&format!("{name} answers without TLS on port {port}"))
+                    .pointing_to(place.cloned())
+                    .fixed_by(fix),
+            );
+        }
+    }
+    Ok(failures)
 }
 
 #[cfg(test)]
@@ -242,6 +305,6 @@ mod tests {
                      0100007F:18EB 01 00000000:00000000 00:00000000\n2: \
                      00000000000000000000000000000000:6805 00000000000000000000000000000000:0000 \
                      0A 00000000:00000000\n";
-        assert_eq!(listening(table), BTreeSet::from([6379, 26629]));
+        assert_eq!(listening_ports(table), BTreeSet::from([6379, 26629]));
     }
 }

@@ -1,4 +1,7 @@
-//! Steps about network policies, tested from pods with the labels of other workloads.
+//! Steps that test network policies with real connections.
+//!
+//! A step starts a "visitor": a pod with the namespace and labels of another workload, so that the
+//! policies treat it as that workload. It then connects from the visitor to Redis, or the reverse.
 
 use super::ingress::Attempt;
 use crate::{
@@ -15,6 +18,7 @@ use crate::{
         manifests::pods::lone_pod,
         phrase::rows,
         stage::{Stage, obstacles::missing_image},
+        world::runtime::Instance,
     },
     survival::{
         fault::Canary,
@@ -28,7 +32,7 @@ use crate::{
 };
 use cucumber::{gherkin, then};
 use futures::future::try_join_all;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     fmt,
@@ -37,13 +41,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What a policy forbids gets no answer at all: a connection that is not there by then is not let
-/// through.
-const ASKED: Limits = Limits { connect_ms: 1500, answer_ms: 1500 };
+/// A policy may drop packets without any answer, so a connection that takes longer than this counts
+/// as blocked.
+const ATTEMPT_LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 1500 };
 /// A policy that rejects a connection does so at once, so attempts need a pause.
-const RETRY: Duration = Duration::from_millis(200);
-/// Any user but root.
-const NOBODY: u32 = 65534;
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The user of a visitor. Any user but root would do.
+const VISITOR_UID: u32 = 65534;
 
 /// A client pod with the labels of another workload.
 struct Visitor {
@@ -57,11 +61,12 @@ struct Visitor {
 pub(super) struct Peer {
     pub(super) namespace: String,
     pub(super) labels: BTreeMap<String, String>,
-    /// The workload that it stands for, if a message must name it.
+    /// The workload that the pod stands for, if messages must name it.
     pub(super) workload: Option<String>,
 }
 
 impl Peer {
+    /// A pod with the single label `name: value`.
     pub(super) fn new(namespace: &str, name: &str, value: &str) -> Self {
         Self {
             namespace: namespace.into(),
@@ -70,12 +75,16 @@ impl Peer {
         }
     }
 
-    /// From a label as features write it: `app: catalog-api`.
+    /// Parses a label as feature files write it: `app: catalog-api`.
     fn parse(namespace: &str, label: &str) -> Step<Self> {
         let (name, value) = label
             .split_once(": ")
             .ok_or_else(|| Failure::broken(format!("{label:?} is no label")))?;
         Ok(Self::new(namespace, name, value))
+    }
+
+    fn json_labels(&self) -> Map<String, Value> {
+        self.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect()
     }
 }
 
@@ -90,109 +99,134 @@ impl fmt::Display for Peer {
     }
 }
 
-/// A connection to each Redis pod, and whether it must come through.
+/// A connection to each Redis pod, and whether the policies must allow it or block it.
 pub(super) struct Connection {
     pub(super) from: Peer,
     pub(super) port: u16,
     pub(super) allowed: bool,
 }
 
-impl Stage {
-    /// Starts such a pod. It also answers connections.
-    async fn visitor(&mut self, peer: &Peer) -> Step<Visitor> {
-        let (target, namespace) = (self.target().await?, peer.namespace.as_str());
-        let pod =
-            format!("visitor-{:x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(peer));
-        let container = ContainerRef {
-            namespace: namespace.into(),
-            pod: pod.clone(),
-            container: "visitor".into(),
-        };
-        let greeter = json!({
-            "name": "visitor", "image": CLIENT_IMAGE, "args": [GREETER],
-            "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
-        });
-        let pod = lone_pod(namespace, &pod, &json!(peer.labels), NOBODY, greeter);
-        let mut objects = self.namespaces_in_no_file(std::slice::from_ref(&pod)).await?;
-        if let [made] = &mut objects[..] {
-            // Policies from before Kubernetes labelled namespaces select them by this label.
-            made.json["metadata"]["labels"] = json!({ "name": namespace });
-            // A policy may speak of the namespace, which on a cluster has another name from now on.
-            target.apply(&objects).await?;
-            objects = self.set()?.of_kind("NetworkPolicy").cloned().collect();
+/// The result of trying to connect.
+enum Reachability {
+    /// The connection opened. Holds the reply, which may be an error.
+    Reached(String),
+    /// No connection opened. Holds the reason.
+    Blocked(String),
+}
+
+impl Reachability {
+    fn is_reached(&self) -> bool {
+        matches!(self, Self::Reached(_))
+    }
+
+    fn detail(&self) -> &str {
+        match self {
+            Self::Reached(detail) | Self::Blocked(detail) => detail,
         }
-        let key = pod.key();
-        objects.push(pod);
-        target.apply(&objects).await?;
-        let address = self.address_of(&key).await?;
-        Ok(Visitor {
-            client: Client::within(Arc::clone(&target), &container).await?,
-            container,
-            address,
-        })
     }
 }
 
-/// A run does not enforce a network plugin's own policies, so its connections prove nothing about
-/// pods that one of those selects.
+impl Stage {
+    /// Starts a pod with the peer's namespace and labels. The pod also accepts connections.
+    async fn start_visitor(&mut self, peer: &Peer) -> Step<Visitor> {
+        let target = self.target().await?;
+        let namespace = peer.namespace.as_str();
+        let peer_hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(peer);
+        let pod_name = format!("visitor-{peer_hash:x}");
+        let container = ContainerRef {
+            namespace: namespace.into(),
+            pod: pod_name.clone(),
+            container: "visitor".into(),
+        };
+        let container_spec = json!({
+            "name": "visitor", "image": CLIENT_IMAGE, "args": [GREETER],
+            "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
+        });
+        let pod = lone_pod(namespace, &pod_name, &json!(peer.labels), VISITOR_UID, container_spec);
+
+        let mut objects = self.namespaces_in_no_file(std::slice::from_ref(&pod)).await?;
+        if let [new_namespace] = &mut objects[..] {
+            // Policies from before Kubernetes labelled namespaces select them by this label.
+            new_namespace.json["metadata"]["labels"] = json!({ "name": namespace });
+            target.apply(&objects).await?;
+            // On a cluster the namespace has another name from now on. A policy may refer to it, so
+            // the policies are applied again.
+            objects = self.set()?.of_kind("NetworkPolicy").cloned().collect();
+        }
+        let pod_key = pod.key();
+        objects.push(pod);
+        target.apply(&objects).await?;
+
+        let address = self.address_of(&pod_key).await?;
+        let client = Client::within(Arc::clone(&target), &container).await?;
+        Ok(Visitor { client, container, address })
+    }
+}
+
+/// Skips the step if a network plugin's own kind of policy selects Redis or one of the peers. A run
+/// does not enforce such policies, so its connections would prove nothing.
 async fn require_standard_policies(
     stage: &Stage,
-    of_redis: Direction,
+    redis_direction: Direction,
     peers: impl IntoIterator<Item = &Peer>,
 ) -> Step {
-    let written =
+    let manifests =
         stage.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-    let index = Index::of(&written);
+    let index = Index::of(&manifests);
     let redis = stage.redis_object()?;
-    let mut unknown = Workload::of(&redis)
-        .and_then(|redis| Pod::of(&index, &redis).plugin_policy(&index, of_redis));
-    let of_peers =
-        if of_redis == Direction::Ingress { Direction::Egress } else { Direction::Ingress };
+    let mut plugin_policy = Workload::of(&redis)
+        .and_then(|redis| Pod::of(&index, &redis).plugin_policy(&index, redis_direction));
+
+    let peer_direction =
+        if redis_direction == Direction::Ingress { Direction::Egress } else { Direction::Ingress };
     for peer in peers {
-        let labels = peer.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+        let labels = peer.json_labels();
         let pod = Pod {
             namespace: &peer.namespace,
             labels: &labels,
             namespace_labels: None,
             spec: &Value::Null,
         };
-        unknown = unknown.or(pod.plugin_policy(&index, of_peers));
+        plugin_policy = plugin_policy.or(pod.plugin_policy(&index, peer_direction));
     }
-    unknown.map_or(Ok(()), |policy| {
-        Err(Failure::skipped(not_evaluated(policy)).standing_at([policy.place.clone()]))
-    })
+
+    let Some(policy) = plugin_policy else { return Ok(()) };
+    Err(Failure::skipped(not_evaluated(policy)).standing_at([policy.place.clone()]))
 }
 
-/// The reply, or why no connection opened in any attempt before `until`. An error reply counts as
-/// reached.
-async fn reaches(
+/// Sends `PING` from a client pod, and retries until a connection opens or the deadline passes.
+async fn ping_until(
     client: &Client,
     host: &str,
     port: u16,
-    until: Instant,
-) -> Step<Result<String, String>> {
+    deadline: Instant,
+) -> Step<Reachability> {
     loop {
-        let reply = client.command_within(&Endpoint::new(host, port), &["PING"], ASKED).await?;
-        match &reply.answer {
-            Answer::Refused(why) if was_not_sent(why) && Instant::now() < until => {
-                pause(RETRY).await;
-            }
-            Answer::Refused(why) if was_not_sent(why) => return Ok(Err(why.clone())),
-            _ => return Ok(Ok(reply.to_string())),
+        let reply =
+            client.command_within(&Endpoint::new(host, port), &["PING"], ATTEMPT_LIMITS).await?;
+        let reason = match &reply.answer {
+            Answer::Refused(reason) if was_not_sent(reason) => reason,
+            _ => return Ok(Reachability::Reached(reply.to_string())),
+        };
+        if Instant::now() >= deadline {
+            return Ok(Reachability::Blocked(reason.clone()));
         }
+        pause(RETRY_PAUSE).await;
     }
 }
 
-/// The same for one attempt from a container of Redis. A policy may drop the packets, or reject
-/// them as that of k3s does.
-async fn reaches_from(
+/// Sends one `PING` from a Redis container. A policy may drop the packets, or reject them as k3s
+/// does.
+async fn ping_from_redis(
     target: &dyn Target,
     from: &ContainerRef,
     to: &Endpoint,
-) -> Step<Result<String, String>> {
+) -> Step<Reachability> {
     Ok(match ping_from(target, from, to).await? {
-        Canary::Heard(output) if !output.contains("Could not connect to ") => Ok(output),
-        Canary::Heard(why) | Canary::Lost(why) => Err(why),
+        Canary::Heard(output) if !output.contains("Could not connect to ") => {
+            Reachability::Reached(output)
+        }
+        Canary::Heard(reason) | Canary::Lost(reason) => Reachability::Blocked(reason),
     })
 }
 
@@ -205,94 +239,139 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
     if header[..] != ["namespace", "label", "port", "comes through"] {
         return Err(Failure::broken(format!("the table has the columns {}", header.join(", "))));
     }
-    let connection = |row: &Vec<String>| {
-        let [namespace, label, port, allowed] = &row[..] else {
-            return Err(Failure::broken("a row has four cells"));
-        };
-        let port = port.parse().map_err(|_| Failure::broken(format!("{port:?} is no port")))?;
-        Ok(Connection { from: Peer::parse(namespace, label)?, port, allowed: allowed == "yes" })
-    };
+
     world.premise(Premise::AtLeastOne("row in the table"), !rows.is_empty());
-    try_connections(world, rows.iter().map(connection).collect::<Step<_>>()?).await
+    let connections = rows.iter().map(|row| parse_connection(row)).collect::<Step<_>>()?;
+    try_connections(world, connections).await
 }
 
+fn parse_connection(row: &[String]) -> Step<Connection> {
+    let [namespace, label, port, allowed] = row else {
+        return Err(Failure::broken("a row has four cells"));
+    };
+    let port = port.parse().map_err(|_| Failure::broken(format!("{port:?} is no port")))?;
+    Ok(Connection { from: Peer::parse(namespace, label)?, port, allowed: allowed == "yes" })
+}
+
+/// Tries each connection against every Redis pod. Fails if the policies block an allowed one, or
+/// let a forbidden one through.
 pub(super) async fn try_connections(world: &mut World, connections: Vec<Connection>) -> Step {
     world.stage.target().await?.capability(Capability::NetworkPolicies).await?;
-    require_standard_policies(
-        &world.stage,
-        Direction::Ingress,
-        connections.iter().map(|connection| &connection.from),
-    )
-    .await?;
-    let (members, place) =
-        (world.every_redis().await?, world.stage.place_of_policy("/spec/ingress"));
+    let peers = connections.iter().map(|connection| &connection.from);
+    require_standard_policies(&world.stage, Direction::Ingress, peers).await?;
+    let redis_pods = world.every_redis().await?;
+    let place = world.stage.place_of_policy("/spec/ingress");
     let workload = world.stage.redis()?.workload;
-    let mut unasked = None;
-    let mut asked = Vec::new();
+
+    let mut allowed = Vec::new();
+    let mut forbidden = Vec::new();
+    let mut missing_listener = None;
     for connection in connections {
         // A port without a listener says nothing about the policy.
         match world.stage.left_out_at(&workload, connection.port)? {
-            Some(without) => unasked = Some(without),
-            None => asked.push(connection),
+            Some(listener) => missing_listener = Some(listener),
+            None if connection.allowed => allowed.push(connection),
+            None => forbidden.push(connection),
         }
     }
-    // Those who may come through are made last and asked first: once the rules know them, silence
-    // towards the others is the policy's.
-    let (may, may_not): (Vec<_>, Vec<_>) =
-        asked.into_iter().partition(|connection| connection.allowed);
-    let mut visitors: BTreeMap<&Peer, Visitor> = BTreeMap::new();
-    for Connection { from, .. } in may_not.iter().chain(&may) {
-        if let Entry::Vacant(free) = visitors.entry(from) {
-            let visitor = world.stage.visitor(from).await?;
-            free.insert(visitor);
-        }
-    }
-    // Rules may learn of a new pod late; who is let in at last is let in.
-    let until = Instant::now() + POLICY_DELAY;
-    let (set, object, mut failures) = (world.stage.set()?, world.stage.redis_object()?, Vec::new());
-    let redis = Workload::of(&object)
+
+    // The allowed visitors start last and connect first. Once the network knows them it knows the
+    // others too, so only a policy can block those.
+    let visitors = start_visitors(&mut world.stage, forbidden.iter().chain(&allowed)).await?;
+    let deadline = Instant::now() + POLICY_DELAY;
+
+    let set = world.stage.set()?;
+    let redis_object = world.stage.redis_object()?;
+    let redis = Workload::of(&redis_object)
         .ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
     let index = Index::of(&set);
-    for Connection { from, port, allowed } in may.iter().chain(&may_not) {
-        let visitor = &visitors[from];
-        let until = if *allowed { until } else { Instant::now() };
-        let found = try_join_all(
-            members
-                .iter()
-                .map(|member| reaches(&visitor.client, &member.endpoint.host, *port, until)),
-        );
-        let wrong: Vec<_> = members
-            .iter()
-            .zip(found.await?)
-            .filter(|(_, found)| found.is_ok() != *allowed)
-            .collect();
-        let labels = from.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        let attempt =
-            Attempt { set: &index, redis, namespace: &from.namespace, labels, port: *port };
-        if *allowed && attempt.needs_added_label() {
-            let label = format!("the label `name: {}`", from.namespace);
-            let text = format!(
-                "the policy needs {label} on that namespace; the run added it, and neither a file \
-                 nor Kubernetes does"
-            );
-            world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Helps, label, text));
-        }
-        let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
-        let pods =
-            wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
-        let failure = if *allowed {
-            attempt.kept_out(&format!("{from} does not reach port {port} of {pods} ({detail})"))
-        } else {
-            attempt.let_in(&format!("{from} reaches port {port} of {pods} ({detail})"))
+    let mut failures = Vec::new();
+    for connection in allowed.iter().chain(&forbidden) {
+        let peer = &connection.from;
+        let mismatch = find_mismatch(&visitors[peer], connection, &redis_pods, deadline).await?;
+        let attempt = Attempt {
+            set: &index,
+            redis,
+            namespace: &peer.namespace,
+            labels: peer.json_labels(),
+            port: connection.port,
         };
-        failures.push(if failure.places().is_empty() {
-            failure.pointing_to(place.clone())
-        } else {
-            failure
-        });
+        if connection.allowed && attempt.needs_added_label() {
+            world.stage.assumed.add(added_label_assumption(&peer.namespace));
+        }
+
+        let Some(message) = mismatch else { continue };
+        let mut failure =
+            if connection.allowed { attempt.kept_out(&message) } else { attempt.let_in(&message) };
+        if failure.places().is_empty() {
+            failure = failure.pointing_to(place.clone());
+        }
+        failures.push(failure);
     }
     Failure::all(failures)?;
-    unasked.map_or(Ok(()), |without| Err(missing_image(&without, &without.container)))
+
+    match missing_listener {
+        Some(listener) => Err(missing_image(&listener, &listener.container)),
+        None => Ok(()),
+    }
+}
+
+/// Starts one visitor for each distinct peer, in the order of the connections.
+async fn start_visitors<'c>(
+    stage: &mut Stage,
+    connections: impl Iterator<Item = &'c Connection>,
+) -> Step<BTreeMap<&'c Peer, Visitor>> {
+    let mut visitors = BTreeMap::new();
+    for connection in connections {
+        if let Entry::Vacant(entry) = visitors.entry(&connection.from) {
+            let visitor = stage.start_visitor(&connection.from).await?;
+            entry.insert(visitor);
+        }
+    }
+    Ok(visitors)
+}
+
+/// Connects to every Redis pod. Returns a message about the pods with an unexpected result, or
+/// `None` if there are none.
+async fn find_mismatch(
+    visitor: &Visitor,
+    connection: &Connection,
+    redis_pods: &[Instance],
+    deadline: Instant,
+) -> Step<Option<String>> {
+    let Connection { from, port, allowed } = connection;
+    // The network may learn of a new pod late, so an allowed connection is retried.
+    let deadline = if *allowed { deadline } else { Instant::now() };
+    let pings = redis_pods
+        .iter()
+        .map(|pod| ping_until(&visitor.client, &pod.endpoint.host, *port, deadline));
+    let results = try_join_all(pings).await?;
+
+    let mismatches: Vec<_> = redis_pods
+        .iter()
+        .zip(results)
+        .filter(|(_, result)| result.is_reached() != *allowed)
+        .collect();
+    let Some((_, first_result)) = mismatches.first() else { return Ok(None) };
+
+    let detail = first_result.detail();
+    let pods = mismatches.iter().map(|(pod, _)| pod.name.as_str()).collect::<Vec<_>>().join(", ");
+    let message = if *allowed {
+        format!("{from} does not reach port {port} of {pods} ({detail})")
+    } else {
+        format!("{from} reaches port {port} of {pods} ({detail})")
+    };
+    Ok(Some(message))
+}
+
+/// The record that a policy admits a pod only because the run labelled its namespace.
+fn added_label_assumption(namespace: &str) -> Assumption {
+    let label = format!("the label `name: {namespace}`");
+    let text = format!(
+        "the policy needs {label} on that namespace; the run added it, and neither a file nor \
+         Kubernetes does"
+    );
+    Assumption::new(Kind::Invented, Effect::Helps, label, text)
 }
 
 /// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep
@@ -303,32 +382,35 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
     let peer = Peer::parse(&namespace, &label)?;
     require_standard_policies(&world.stage, Direction::Egress, [&peer]).await?;
-    let visitor = world.stage.visitor(&peer).await?;
-    let (target, members, place) = (
-        world.stage.target().await?,
-        world.every_redis().await?,
-        world.stage.place_of_policy("/spec/egress"),
-    );
-    // Somebody must reach it, or silence would prove nothing.
+    let visitor = world.stage.start_visitor(&peer).await?;
+    let target = world.stage.target().await?;
+    let redis_pods = world.every_redis().await?;
+    let place = world.stage.place_of_policy("/spec/egress");
+
+    // The client pod must reach the visitor, or a blocked connection would prove nothing.
     let client = world.client().await?;
-    if let Err(why) =
-        reaches(&client, &visitor.address, GREETER_PORT, Instant::now() + POLICY_DELAY).await?
-    {
-        return Err(Failure::broken(format!(
-            "{} answers no connection: {why}",
-            visitor.container.pod
-        )));
+    let deadline = Instant::now() + POLICY_DELAY;
+    let from_client = ping_until(&client, &visitor.address, GREETER_PORT, deadline).await?;
+    if let Reachability::Blocked(reason) = from_client {
+        let message = format!("{} answers no connection: {reason}", visitor.container.pod);
+        return Err(Failure::broken(message));
     }
-    let greeter = Endpoint::new(visitor.address.clone(), GREETER_PORT);
+
+    let visitor_endpoint = Endpoint::new(visitor.address.clone(), GREETER_PORT);
     let mut failures = Vec::new();
-    for (member, other) in members.iter().zip(members.iter().cycle().skip(1)) {
-        if let Err(why) = reaches_from(target.as_ref(), &member.container, &other.endpoint).await? {
-            return Err(Failure::broken(format!("{} reaches no pod at all: {why}", member.name)));
+    for (pod, next_pod) in redis_pods.iter().zip(redis_pods.iter().cycle().skip(1)) {
+        // For the same reason, each Redis pod must reach some other address.
+        let to_redis = ping_from_redis(target.as_ref(), &pod.container, &next_pod.endpoint).await?;
+        if let Reachability::Blocked(reason) = to_redis {
+            return Err(Failure::broken(format!("{} reaches no pod at all: {reason}", pod.name)));
         }
-        if let Ok(reply) = reaches_from(target.as_ref(), &member.container, &greeter).await? {
+
+        let to_visitor =
+            ping_from_redis(target.as_ref(), &pod.container, &visitor_endpoint).await?;
+        if let Reachability::Reached(reply) = to_visitor {
             failures.push(
-                Failure::violated(format!("{} reaches {peer} ({reply})", member.name))
-                    .titled(&format!("{} reaches {peer}, expected no connection", member.name))
+                Failure::violated(format!("{} reaches {peer} ({reply})", pod.name))
+                    .titled(&format!("{} reaches {peer}, expected no connection", pod.name))
                     .pointing_to(place.clone()),
             );
         }

@@ -1,5 +1,5 @@
-//! Looks behind the failure of an application: for a workload that it needs and that does not run,
-//! and for a Redis that lost its keys.
+//! Looks for the cause when an application fails a step: a workload that the application needs does
+//! not run, or Redis has lost its keys.
 
 use crate::{
     base::assumption::{Assumption, Kind},
@@ -15,13 +15,15 @@ use crate::{
         survival::diagnose::causes_of_lost_keys,
     },
     survival::fault::key_of,
-    targets::{Obstacle, status::ContainerStatus},
+    targets::{Obstacle, Target, status::ContainerStatus},
 };
 use cucumber::gherkin::StepType;
 use serde_json::{Value, json};
 
-/// The failure of a step, after that of a dependency if there is one. It is no violation if the
-/// dependency lacks something here.
+/// Adds the cause to the failure of a step, if one is found.
+///
+/// The failure of a dependency comes first in the message. The result is no violation if the
+/// dependency only lacks something in the test environment, such as its image.
 pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Failure) -> Failure {
     let is_explained =
         !failure.is_violation() || failure.has_loss() || !failure.findings().is_empty();
@@ -29,6 +31,7 @@ pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Fail
     if is_explained || world.applications.started.is_empty() || world.stage.case.is_built_in() {
         return failure;
     }
+
     match failed_dependency(world, &failure).await {
         Ok(Some(cause)) => cause.followed_by(&failure),
         Ok(None) => Box::pin(with_lost_keys(world, failure)).await,
@@ -39,7 +42,7 @@ pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Fail
     }
 }
 
-/// Adds why Redis lost its keys, unless the failure is about something else than data.
+/// Adds why Redis lost its keys, unless the failure is about something other than data.
 async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
     let step = world.stage.case.scenario.steps.get(world.step);
     let ignores_data = step.is_some_and(|step| {
@@ -48,6 +51,7 @@ async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
     if ignores_data || failure.cause().is_some() || failure.is_due_to(Circumstance::Late) {
         return failure;
     }
+
     match causes_of_lost_keys(world).await {
         Ok(findings) => failure.with_findings(findings),
         Err(error) => {
@@ -57,6 +61,7 @@ async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
     }
 }
 
+/// Returns the failure of the first workload that does not run and may have caused `failure`.
 async fn failed_dependency(world: &mut World, failure: &Failure) -> Step<Option<Failure>> {
     let set = world.stage.set()?;
     let roles = world.stage.roles()?;
@@ -67,60 +72,75 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> Step<Option<
 
     // An application that has worked until a fault does not need what was missing all along.
     let never_worked = world.fault.began().is_none() && uses_application(world);
+    let has_crashed = failure.cause().is_some();
     let message = failure.to_string();
 
-    let workloads: Vec<_> = set.workloads().filter(Workload::lasts).collect();
-    for other in &workloads {
-        let key = other.object.key();
-        let is_named = host_names(&set, other).iter().any(|host| has_words(&message, host));
+    let candidates: Vec<_> = set.workloads().filter(Workload::lasts).collect();
+    for candidate in &candidates {
+        let key = candidate.object.key();
+        let is_in_message =
+            host_names(&set, candidate).iter().any(|host| has_words(&message, host));
         let is_needed = applications
             .iter()
-            .any(|application| application.object.key() != key && needs(&set, application, other));
-        let has_crashed = failure.cause().is_some();
+            .filter(|application| application.object.key() != key)
+            .any(|application| needs(&set, application, candidate));
         let is_suspect = if started.contains(&key) {
-            // A step may have ended this one on purpose, or has reported its crash itself.
+            // A step may have stopped this workload on purpose, or has reported its crash itself.
             is_needed && never_worked && !has_crashed
         } else if is_needed {
-            never_worked || is_named
+            never_worked || is_in_message
         } else {
-            is_named && has_crashed
+            is_in_message && has_crashed
         };
         if !is_suspect || roles.servers().any(|server| server.id.workload == key) {
             continue;
         }
 
-        if let Some(without) =
-            world.stage.applied()?.without_program.iter().find(|without| without.owner == key)
-        {
-            let record = Assumption::hindering(
-                Kind::StandIn,
-                &without.image,
-                format!("{} did not run", other.object.subject()),
-            );
-            return Ok(Some(
-                missing_image(without, &key.name).within(&record.text).held_against(Some(record)),
-            ));
-        }
-        for pod in pods_of(target.as_ref(), &key).await?.iter().filter(|pod| !is_terminating(pod)) {
-            if let Some(obstacle) = crash_in(pod) {
-                return Ok(Some(
-                    world.stage.not_started(other.object, &key_of(pod).name, &obstacle).await,
-                ));
-            }
+        if let Some(cause) = start_failure(world, target.as_ref(), candidate).await? {
+            return Ok(Some(cause));
         }
     }
     Ok(None)
 }
 
-/// Whether the present step, or the action that it checks, goes to an application.
-fn uses_application(world: &World) -> bool {
-    let steps = &world.stage.case.scenario.steps;
-    let action = steps.iter().take(world.step).rfind(|step| step.ty != StepType::Then);
-    let present = steps.get(world.step);
-    let checked = action.filter(|_| present.is_some_and(|step| step.ty == StepType::Then));
-    present.into_iter().chain(checked).any(needs_applications)
+/// Returns why the workload does not run: its image is missing, or a container has crashed.
+async fn start_failure(
+    world: &mut World,
+    target: &dyn Target,
+    workload: &Workload<'_>,
+) -> Step<Option<Failure>> {
+    let key = workload.object.key();
+    let left_out = &world.stage.applied()?.without_program;
+    if let Some(container) = left_out.iter().find(|container| container.owner == key) {
+        let text = format!("{} did not run", workload.object.subject());
+        let assumption = Assumption::hindering(Kind::StandIn, &container.image, text);
+        let failure = missing_image(container, &key.name).within(&assumption.text);
+        return Ok(Some(failure.held_against(Some(assumption))));
+    }
+
+    let pods = pods_of(target, &key).await?;
+    for pod in pods.iter().filter(|pod| !is_terminating(pod)) {
+        if let Some(crash) = find_crash(pod) {
+            let failure = world.stage.not_started(workload.object, &key_of(pod).name, &crash).await;
+            return Ok(Some(failure));
+        }
+    }
+    Ok(None)
 }
 
+/// Whether the current step, or the action that it checks, needs an application.
+fn uses_application(world: &World) -> bool {
+    let steps = &world.stage.case.scenario.steps;
+    let Some(current) = steps.get(world.step) else { return false };
+    if needs_applications(current) {
+        return true;
+    }
+
+    let last_action = steps.iter().take(world.step).rfind(|step| step.ty != StepType::Then);
+    current.ty == StepType::Then && last_action.is_some_and(needs_applications)
+}
+
+/// Returns the names of the Services that lead to the workload.
 fn host_names<'s>(set: &'s ManifestSet, workload: &Workload<'s>) -> Vec<&'s str> {
     services(set, workload).map(Object::name).collect()
 }
@@ -130,24 +150,31 @@ fn host_names<'s>(set: &'s ManifestSet, workload: &Workload<'s>) -> Vec<&'s str>
 fn needs<'s>(set: &'s ManifestSet, application: &Workload<'s>, other: &Workload<'s>) -> bool {
     let mut settings = Vec::new();
     for container in application.containers() {
-        settings
-            .extend(set.environment(&container).into_iter().filter_map(|variable| variable.value));
-        let mut words = Vec::new();
-        every_text(&container.json["args"], &mut words);
-        settings.extend(words.into_iter().map(str::to_owned));
+        let variables = set.environment(&container);
+        settings.extend(variables.into_iter().filter_map(|variable| variable.value));
+
+        let mut arguments = Vec::new();
+        every_text(&container.json["args"], &mut arguments);
+        settings.extend(arguments.into_iter().map(str::to_owned));
     }
 
     let is_configured = |host: &&str| settings.iter().any(|setting| has_words(setting, host));
     application.object.depends_on(other.object) || host_names(set, other).iter().any(is_configured)
 }
 
-/// A container that has failed and is not ready again. One that has done its work and ended is
-/// none.
-fn crash_in(pod: &Value) -> Option<Obstacle> {
-    ContainerStatus::all(pod).filter(|status| !status.ready).find_map(|status| {
-        let exit = status.exit().or(status.last_exit).filter(|exit| exit.code != 0)?;
-        let words =
-            format!("container {} exited with code {}: {}", status.name, exit.code, exit.message);
-        Some(Obstacle { words, missing: false, ending: Some(status.name.to_owned()) })
-    })
+/// Describes the first container of the pod that has failed and is not ready again. A container
+/// that exited with code 0 has not failed.
+fn find_crash(pod: &Value) -> Option<Obstacle> {
+    for status in ContainerStatus::all(pod).filter(|status| !status.ready) {
+        if let Some(exit) = status.exit().or(status.last_exit)
+            && exit.code != 0
+        {
+            let words = format!(
+                "container {} exited with code {}: {}",
+                status.name, exit.code, exit.message
+            );
+            return Some(Obstacle { words, missing: false, ending: Some(status.name.to_owned()) });
+        }
+    }
+    None
 }

@@ -7,9 +7,9 @@ pub(super) mod workloads;
 use crate::manifest::ObjectKey;
 use std::collections::BTreeSet;
 
-/// What these steps share within a scenario.
+/// The state that the application steps share within a scenario.
 #[derive(Debug, Default)]
 pub(super) struct Applications {
-    /// Workloads that have been ready once.
+    /// The workloads that a step has started and waited for.
     pub(super) started: BTreeSet<ObjectKey>,
 }

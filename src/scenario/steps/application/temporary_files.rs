@@ -1,4 +1,5 @@
-//! Says on the tick if a killed application still has files that a new pod would lack.
+//! Adds a caveat to a passing scenario if a killed application keeps files that a new pod would not
+//! have.
 
 use crate::{
     manifest::{Workload, json::text},
@@ -9,65 +10,67 @@ use crate::{
 use cucumber::gherkin;
 use serde_json::Value;
 
-/// The files in some folders, without those that hold no data.
-const FIND_WRITTEN: &str = r#"find "$@" -type f ! -name '*.pid' ! -name '*.log'"#;
+/// Lists the files in the folders given as arguments, except for those that hold no data.
+const FIND_DATA_FILES: &str = r#"find "$@" -type f ! -name '*.pid' ! -name '*.log'"#;
 
-/// A kill keeps an `emptyDir`, so a later answer of the application may come from its files and not
-/// from Redis.
+/// Adds the caveat if a later step sends a request to an application. A kill keeps an `emptyDir`,
+/// so the answer may come from the application's files and not from Redis.
 pub(super) async fn qualify_kill(
     world: &mut World,
     workload: &Workload<'_>,
     container: &ContainerRef,
 ) -> Step {
-    let is_for_application = |step: &gherkin::Step| {
-        Property::SendsRequest.is_of(step) && !Property::SendsRedisCommand.is_of(step)
-    };
-    if !world.stage.case.scenario.steps.iter().skip(world.step + 1).any(is_for_application) {
+    let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step + 1);
+    if !later_steps.any(sends_request_to_application) {
         return Ok(());
     }
 
     let target = world.stage.target().await?;
-    if let Some(path) = kept_at_kill(target.as_ref(), workload, container).await? {
+    if let Some(path) = find_surviving_file(target.as_ref(), workload, container).await? {
         let reason = format!(
             "a kill keeps {path}, and a new pod would not have it; also test: When the workload \
              \"…\" is restarted"
         );
-        caveat::add(
-            world,
-            format!("with the temporary files of {} kept", workload.object.written_name()),
-            reason,
-        );
+        let summary =
+            format!("with the temporary files of {} kept", workload.object.written_name());
+        caveat::add(world, summary, reason);
     }
     Ok(())
 }
 
-/// A file in a writable `emptyDir` of a container, or the folder if it cannot be searched.
-async fn kept_at_kill(
+fn sends_request_to_application(step: &gherkin::Step) -> bool {
+    Property::SendsRequest.is_of(step) && !Property::SendsRedisCommand.is_of(step)
+}
+
+fn is_writable_empty_dir(workload: &Workload<'_>, mount: &Value) -> bool {
+    let Some((_, volume)) = workload.volume(text(mount, "/name")) else { return false };
+    volume["emptyDir"].is_object() && mount["readOnly"] != true
+}
+
+/// Returns the path of a file in a writable `emptyDir` of the container, or the path of the first
+/// such folder if it cannot be searched. Returns `None` if there is no file.
+async fn find_surviving_file(
     target: &dyn Target,
     workload: &Workload<'_>,
     container: &ContainerRef,
 ) -> Result<Option<String>, TargetError> {
-    let is_temporary = |mount: &Value| {
-        workload
-            .volume(text(mount, "/name"))
-            .is_some_and(|(_, volume)| volume["emptyDir"].is_object())
-    };
-    let mounts = workload
+    let folders: Vec<&str> = workload
         .containers()
-        .filter(|own| own.name() == container.container)
-        .flat_map(|own| own.items("volumeMounts"));
-    let writable = mounts.filter(|(_, mount)| is_temporary(mount) && mount["readOnly"] != true);
-    let folders: Vec<&str> = writable.map(|(_, mount)| text(mount, "/mountPath")).collect();
-    let Some(first) = folders.first() else { return Ok(None) };
+        .filter(|candidate| candidate.name() == container.container)
+        .flat_map(|killed| killed.items("volumeMounts"))
+        .filter(|(_, mount)| is_writable_empty_dir(workload, mount))
+        .map(|(_, mount)| text(mount, "/mountPath"))
+        .collect();
+    let Some(first_folder) = folders.first() else { return Ok(None) };
 
-    let command = [&["sh", "-c", FIND_WRITTEN, "sh"], &folders[..]].concat();
+    let command = [&["sh", "-c", FIND_DATA_FILES, "sh"], &folders[..]].concat();
     match target.exec(container, &command, b"").await {
-        // `find` exits with 1 if a folder is closed to the user.
+        // `find` exits with 1 if the user may not read one of the folders.
         Ok(output) if output.code <= 1 => {
             Ok(String::from_utf8_lossy(&output.stdout).lines().min().map(str::to_owned))
         }
         Ok(_) | Err(TargetError::Missing(_) | TargetError::Unsupported(_)) => {
-            Ok(Some((*first).to_owned()))
+            Ok(Some((*first_folder).to_owned()))
         }
         Err(error) => Err(error),
     }

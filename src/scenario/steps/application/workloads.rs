@@ -1,4 +1,4 @@
-//! Starts and restarts any workload, with proof that its processes are new.
+//! Steps that start, restart or kill any workload, and prove that its processes are new afterwards.
 
 use super::temporary_files;
 use crate::{
@@ -39,16 +39,22 @@ declare!(the_workload_is_restarted: InjectsFault, NeedsApplications, Names(1, "w
 async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
     let set = world.stage.set()?;
     let (workload, _) = names::workload(&set, &name)?;
-    let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
-    if !hits_redis(world, &workload, None, FaultKind::Delete).await? {
+    let old_pods = running(world, &workload).await?;
+    let target = world.stage.target().await?;
+
+    let was_injected = inject_if_redis(world, &workload, None, FaultKind::Delete).await?;
+    if !was_injected {
         faults::a_fault_begins(world, &format!("{name} is restarted"));
-        try_join_all(old.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder)))
-            .await?;
+        let deletions =
+            old_pods.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder));
+        try_join_all(deletions).await?;
     }
+    // No controller replaces a bare Pod.
     if workload.object.kind() == "Pod" {
         target.apply(std::slice::from_ref(workload.object)).await?;
     }
-    replaced(world, &workload, &old, |_, _| false).await
+
+    await_new_processes(world, &workload, &old_pods, None).await
 }
 
 declare!(the_workload_is_killed: InjectsFault, NeedsApplications, Names(1, "workload"));
@@ -58,76 +64,83 @@ declare!(the_workload_is_killed: InjectsFault, NeedsApplications, Names(1, "work
 async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     let set = world.stage.set()?;
     let (workload, container) = names::workload(&set, &name)?;
-    let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
-    let containers: Vec<ContainerRef> =
-        old.iter().map(|pod| container_in(pod, container)).collect();
-    if !hits_redis(world, &workload, Some(container), FaultKind::Kill).await? {
-        if let Some(first) = containers.first() {
+    let old_pods = running(world, &workload).await?;
+    let target = world.stage.target().await?;
+    let victims: Vec<ContainerRef> =
+        old_pods.iter().map(|pod| container_in(pod, container)).collect();
+
+    let was_injected = inject_if_redis(world, &workload, Some(container), FaultKind::Kill).await?;
+    if !was_injected {
+        if let Some(first) = victims.first() {
             temporary_files::qualify_kill(world, &workload, first).await?;
         }
         faults::a_fault_begins(world, &format!("{name} is killed"));
-        try_join_all(
-            containers
-                .iter()
-                .map(|container| kill_container(target.as_ref(), container, Kill::Kill)),
-        )
-        .await?;
+        let kills =
+            victims.iter().map(|victim| kill_container(target.as_ref(), victim, Kill::Kill));
+        try_join_all(kills).await?;
     }
-    replaced(world, &workload, &old, |before, now| {
-        restarts(now, container) > restarts(before, container)
-    })
-    .await
+
+    await_new_processes(world, &workload, &old_pods, Some(container)).await
 }
 
-/// Lets the run inject the fault if it hits its Redis or Sentinels, so that the rules know why they
-/// restart.
-async fn hits_redis(
+/// Lets the scenario's run inject the fault if the workload holds its Redis or Sentinels, so that
+/// the rules know why they restart. Returns whether the run did so.
+async fn inject_if_redis(
     world: &mut World,
     workload: &Workload<'_>,
     container: Option<&str>,
     kind: FaultKind,
 ) -> Step<bool> {
     let Some(run) = world.engine.run.clone() else { return Ok(false) };
-    let (mut victims, key) = (run.poll().await?.members, workload.object.key().to_string());
-    victims.retain(|member| {
-        member.workload == key
-            && !member.terminating
-            && container.is_none_or(|name| name == member.container)
-    });
-    if victims.is_empty() {
-        return world.age_writes(&run).await.map(|()| false);
+    let mut victims = run.poll().await?.members;
+    let key = workload.object.key().to_string();
+    victims.retain(|member| member.workload == key && !member.terminating);
+    if let Some(name) = container {
+        victims.retain(|member| member.container == name);
     }
+    if victims.is_empty() {
+        world.age_writes(&run).await?;
+        return Ok(false);
+    }
+
+    // The run can reload changed manifests only while nothing else holds it.
     drop(run);
     world
         .inject_with(Some(kind.event()), async |run| {
             Ok(Box::pin(run.inject_fault(kind, &victims)).await?)
         })
-        .await
-        .map(|()| true)
+        .await?;
+    Ok(true)
 }
 
-/// The first time that a step names a workload: scales it up if it has no replicas, and waits until
-/// it is ready.
+/// Starts a workload the first time that a step names it: scales it up if it has no replicas, and
+/// waits until it is ready. Does nothing while a fault keeps the workload stopped.
 pub(in crate::scenario::steps) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
     let key = workload.object.key();
-    if world.fault.stopped.contains_key(&key) || !world.applications.started.insert(key.clone()) {
+    if world.fault.stopped.contains_key(&key) {
         return Ok(());
     }
+    let is_first_use = world.applications.started.insert(key.clone());
+    if !is_first_use {
+        return Ok(());
+    }
+
     world.stage.has_a_program(&key, &key.name)?;
     let target = world.stage.target().await?;
     if target.get(&key).await?.is_some_and(|live| live["spec"]["replicas"] == 0) {
-        let (mut scaled, replicas) =
-            (workload.object.clone(), workload.replicas().unwrap_or(1).max(1));
+        let replicas = workload.replicas().unwrap_or(1).max(1);
+        let mut scaled = workload.object.clone();
         scaled.json["spec"]["replicas"] = json!(replicas);
         target.apply(&[scaled]).await?;
         world.stage.note(format!("{key} was scaled from 0 to {replicas}"));
     }
+
     world.stage.ready_pods(&key, |_| Ok(true)).await?;
     Box::pin(earlier_logs::follow(world)).await
 }
 
-/// The pods of a workload, at least one. They need not be ready any more: Redis may be down on
-/// purpose.
+/// Starts the workload if needed, and returns its running pods, at least one. They need not be
+/// ready any more, because Redis may be down on purpose.
 pub(in crate::scenario::steps) async fn running(
     world: &mut World,
     workload: &Workload<'_>,
@@ -139,8 +152,8 @@ pub(in crate::scenario::steps) async fn running(
     if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
 }
 
-/// The same, or the pods of a one-shot Compose service that has completed. Such a service is never
-/// ready, but it has a log.
+/// Like [`running`], but also accepts the pods of a one-shot Compose service that has completed.
+/// Such a service is never ready, but it has a log.
 pub(in crate::scenario::steps) async fn running_or_completed(
     world: &mut World,
     workload: &Workload<'_>,
@@ -149,40 +162,58 @@ pub(in crate::scenario::steps) async fn running_or_completed(
         Ok(pods) => return Ok(pods),
         Err(failure) => failure,
     };
+
     let pods = pods_of(world.stage.target().await?.as_ref(), &workload.object.key()).await?;
-    if pods.is_empty() || !pods.iter().all(|pod| ContainerStatus::only(pod).is_left_stopped()) {
+    let has_completed =
+        !pods.is_empty() && pods.iter().all(|pod| ContainerStatus::only(pod).is_left_stopped());
+    if !has_completed {
         return Err(failure);
     }
     Box::pin(earlier_logs::follow(world)).await?;
     Ok(pods)
 }
 
-/// Waits until each pod is new or has restarted, and records the proof.
-async fn replaced(
+/// Waits until each pod is ready and is new, or has restarted the killed container. Records the
+/// pods before and after as evidence.
+async fn await_new_processes(
     world: &mut World,
     workload: &Workload<'_>,
-    old: &[Value],
-    has_restarted: impl Fn(&Value, &Value) -> bool,
+    old_pods: &[Value],
+    killed_container: Option<&str>,
 ) -> Step {
-    let is_new = |now: &Value| {
-        old.iter().all(|before| {
-            before["metadata"]["uid"] != now["metadata"]["uid"] || has_restarted(before, now)
-        })
-    };
     let key = workload.object.key();
-    let new = faults::watch::RedisPoller::until_recovery(world)
-        .during(world.stage.ready_pods(&key, |pod| Ok(is_new(pod))))
-        .await?;
-    let proof = |pods: &[Value]| -> Value {
-        pods.iter().map(|pod| json!({"uid": pod["metadata"]["uid"], "containers": Vec::from_iter(ContainerStatus::lasting(pod))})).collect()
-    };
-    world.evidence().timeline(
-        "restart",
-        json!({"workload": key.to_string(), "before": proof(old), "after": proof(&new)}),
-    );
+    let poller = faults::watch::RedisPoller::until_recovery(world);
+    let wait =
+        world.stage.ready_pods(&key, |pod| Ok(has_new_process(pod, old_pods, killed_container)));
+    let new_pods = poller.during(wait).await?;
+
+    let before = process_summary(old_pods);
+    let after = process_summary(&new_pods);
+    let evidence = json!({"workload": key.to_string(), "before": before, "after": after});
+    world.evidence().timeline("restart", evidence);
+
     // Without a probe, Redis is ready before it has loaded its data.
     if world.stage.redis().is_ok_and(|redis| redis.workload == key) {
         world.redis_becomes_ready(None).await?;
     }
     Ok(())
+}
+
+/// Whether the pod is none of the old ones, or has restarted the killed container since then.
+fn has_new_process(pod: &Value, old_pods: &[Value], killed_container: Option<&str>) -> bool {
+    let uid = &pod["metadata"]["uid"];
+    let Some(old_pod) = old_pods.iter().find(|old_pod| old_pod["metadata"]["uid"] == *uid) else {
+        return true;
+    };
+    killed_container.is_some_and(|name| restarts(pod, name) > restarts(old_pod, name))
+}
+
+/// Returns the uid and the container statuses of each pod, as a JSON array.
+fn process_summary(pods: &[Value]) -> Value {
+    let mut summary = Vec::new();
+    for pod in pods {
+        let containers: Vec<_> = ContainerStatus::lasting(pod).collect();
+        summary.push(json!({"uid": pod["metadata"]["uid"], "containers": containers}));
+    }
+    Value::Array(summary)
 }

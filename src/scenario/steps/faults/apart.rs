@@ -1,5 +1,7 @@
-//! Decides what keeps two pods on different nodes. On a cluster with free nodes they may be apart
-//! without any rule.
+//! Finds the scheduling rule that keeps pods on different nodes.
+//!
+//! On a cluster with free nodes, pods may land on different nodes without any rule. So a step that
+//! sees them apart also asks whether the manifests require that.
 
 use crate::manifest::{
     ManifestSet, json,
@@ -8,48 +10,52 @@ use crate::manifest::{
 };
 use serde_json::Value;
 
-/// The labels that tell the nodes of a usual cluster apart.
+/// The labels in which the nodes of a usual cluster differ.
 const TOPOLOGY_KEYS: [&str; 2] = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"];
-const REQUIRED: &str =
+const REQUIRED_ANTI_AFFINITY: &str =
     "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution";
 
-/// What keeps pods apart, the weakest first.
+/// The reason why pods run on different nodes. The variants go from the weakest to the strongest.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Separation {
+    /// No rule keeps them apart.
     Chance,
     /// A rule that has no effect unless the nodes have this label.
     NodeLabel(String),
     /// A rule that gives way when nodes are scarce.
     Preference,
+    /// The scheduler cannot put them on one node.
     Required,
 }
 
 impl Separation {
-    /// That of the weakest pair.
+    /// Returns the weakest separation between any two of the pods.
     pub(super) fn of_all(set: &ManifestSet, pods: &[Value]) -> Self {
         let mut weakest = Self::Required;
         for (index, pod) in pods.iter().enumerate() {
             for other in &pods[..index] {
-                if !exclude_each_other(pod, other) {
-                    weakest = weakest
-                        .min(Self::asked_by(set, pod, other).max(Self::asked_by(set, other, pod)));
+                if cannot_share_node(pod, other) {
+                    continue;
                 }
+                let strongest =
+                    Self::asked_by(set, pod, other).max(Self::asked_by(set, other, pod));
+                weakest = weakest.min(strongest);
             }
         }
         weakest
     }
 
-    /// The strongest rule by which a pod avoids another.
+    /// Returns the strongest rule by which `pod` avoids `other`.
     pub(super) fn asked_by(set: &ManifestSet, pod: &Value, other: &Value) -> Self {
         let terms = spreading_terms(pod).filter(|term| selects(set, term, pod, other));
-        terms.map(|term| Self::of_term(term, pod)).max().unwrap_or(Self::Chance)
+        terms.map(|term| Self::from_term(term, pod)).max().unwrap_or(Self::Chance)
     }
 
-    fn of_term(term: &Value, pod: &Value) -> Self {
+    fn from_term(term: &Value, pod: &Value) -> Self {
         let key = json::text(term, "/topologyKey");
         if !TOPOLOGY_KEYS.contains(&key) {
             Self::NodeLabel(key.to_owned())
-        } else if json::list(pod, REQUIRED).contains(term) {
+        } else if json::list(pod, REQUIRED_ANTI_AFFINITY).contains(term) {
             Self::Required
         } else {
             Self::Preference
@@ -57,35 +63,43 @@ impl Separation {
     }
 }
 
+/// Whether a spreading term of the pod `owner` selects `other`, by its labels and its namespace.
 fn selects(set: &ManifestSet, term: &Value, owner: &Value, other: &Value) -> bool {
     if !selector::matches(&term["labelSelector"], json::labels(other)) {
         return false;
     }
 
     let namespace = json::text(other, "/metadata/namespace");
-    let named = json::list(term, "/namespaces");
-    if named.is_empty() && term["namespaceSelector"].is_null() {
+    let listed_namespaces = json::list(term, "/namespaces");
+    if listed_namespaces.is_empty() && term["namespaceSelector"].is_null() {
         return namespace == json::text(owner, "/metadata/namespace");
     }
 
-    let written = set.of_kind("Namespace").find(|object| object.name() == namespace);
-    let mut labels = written.map(|object| json::labels(&object.json).clone()).unwrap_or_default();
-    labels.insert(NAMESPACE_NAME.into(), namespace.into());
-    named.iter().any(|name| name == namespace)
-        || selector::matches(&term["namespaceSelector"], &labels)
+    let mut namespace_labels = set
+        .of_kind("Namespace")
+        .find(|object| object.name() == namespace)
+        .map(|object| json::labels(&object.json).clone())
+        .unwrap_or_default();
+    namespace_labels.insert(NAMESPACE_NAME.into(), namespace.into());
+    listed_namespaces.iter().any(|name| name == namespace)
+        || selector::matches(&term["namespaceSelector"], &namespace_labels)
 }
 
-/// Whether no node can take both, even without a rule about other pods.
-fn exclude_each_other(pod: &Value, other: &Value) -> bool {
-    let is_one_daemon_set = json::controller(pod).is_some_and(|owner| {
+/// Whether no node can take both pods, even without an anti-affinity rule.
+fn cannot_share_node(pod: &Value, other: &Value) -> bool {
+    let share_a_daemon_set = json::controller(pod).is_some_and(|owner| {
         owner["kind"] == "DaemonSet" && json::controller(other) == Some(owner)
     });
-    let share_a_port = host_ports(pod).any(|port| host_ports(other).any(|its| its == port));
-    let wanted = json::map(other, "/spec/nodeSelector");
-    let want_other_nodes = json::map(pod, "/spec/nodeSelector")
+    let share_a_host_port =
+        host_ports(pod).any(|port| host_ports(other).any(|other_port| other_port == port));
+    share_a_daemon_set || share_a_host_port || have_conflicting_node_selectors(pod, other)
+}
+
+fn have_conflicting_node_selectors(pod: &Value, other: &Value) -> bool {
+    let other_selector = json::map(other, "/spec/nodeSelector");
+    json::map(pod, "/spec/nodeSelector")
         .iter()
-        .any(|(key, value)| wanted.get(key).is_some_and(|its| its != value));
-    is_one_daemon_set || share_a_port || want_other_nodes
+        .any(|(key, value)| other_selector.get(key).is_some_and(|other_value| other_value != value))
 }
 
 fn host_ports(pod: &Value) -> impl Iterator<Item = u64> {

@@ -15,10 +15,12 @@ use crate::{
 };
 use cucumber::{then, when};
 use serde::Deserialize;
+use serde_json::Value;
 use std::time::Duration;
 
-/// A moment after pods or a budget have changed, its status says so.
-const COUNTED: Duration = Duration::from_secs(10);
+/// How long an eviction is retried. A budget's status follows a change only after a moment.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 declare!(a_redis_is_evicted: InjectsFault);
 /// Evicts one Redis pod as a drain does, so that a PodDisruptionBudget can refuse it.
@@ -26,34 +28,35 @@ declare!(a_redis_is_evicted: InjectsFault);
 async fn a_redis_is_evicted(world: &mut World) -> Step {
     world.stage.target().await?.capability(Capability::DisruptionBudgets).await?;
     world.steady_run().await?;
+
     // A budget that has not seen the last pod allows one eviction too many, or none.
-    let pods = world.stage.redis_pods().await?.len();
-    let has_counted = |status: &Status| {
-        status.current_healthy == status.expected_pods
-            && usize::try_from(status.current_healthy).is_ok_and(|healthy| healthy >= pods)
-    };
+    let pod_count = world.stage.redis_pods().await?.len();
+    let has_counted = |status: &BudgetStatus| status.counts_all_as_healthy(pod_count);
     for budget in &world.stage.redis()?.role.budgets {
         let counted =
             world.stage.await_budget(budget, "count every Redis as healthy", has_counted).await;
         counted.map_err(|failure| failure.undecided_if(Some("no Redis was evicted".into())))?;
     }
-    let evict = async |run: &Run| {
-        let victim = run.choose(Victim::Redis).await?.swap_remove(0);
-        let pod = run.deployment.key(&victim);
-        run.begin_fault(&[victim], "is evicted");
-        let poll = || async {
-            match run.target().evict(&pod).await {
-                Ok(()) => Ok(Look::Ready(())),
-                Err(TargetError::Kept { reason, .. }) => Ok(Look::NotYet(reason)),
-                Err(error) => Err(error.into()),
-            }
-        };
-        Until::within(COUNTED)
-            .every(Duration::from_millis(200))
-            .met("one Redis to be evicted", poll)
-            .await
-    };
-    world.inject_with(Some(Event::NodeDrained), evict).await
+
+    world.inject_with(Some(Event::NodeDrained), evict_one_redis).await
+}
+
+async fn evict_one_redis(run: &Run) -> Step {
+    let victim = run.choose(Victim::Redis).await?.swap_remove(0);
+    let pod = run.deployment.key(&victim);
+    run.begin_fault(&[victim], "is evicted");
+    Until::within(EVICTION_TIMEOUT)
+        .every(POLL_INTERVAL)
+        .met("one Redis to be evicted", || try_eviction(run.target(), &pod))
+        .await
+}
+
+async fn try_eviction(target: &dyn Target, pod: &ObjectKey) -> Step<Look<()>> {
+    match target.evict(pod).await {
+        Ok(()) => Ok(Look::Ready(())),
+        Err(TargetError::Kept { reason, .. }) => Ok(Look::NotYet(reason)),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Tries to evict each of the other Redis pods. The PodDisruptionBudget must refuse every attempt.
@@ -65,29 +68,29 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
     let target = world.stage.target().await?;
     let first = last_victim(world.run().await?.as_ref())?.pod;
     let pods = world.stage.redis_pods().await?;
-    let others = || pods.iter().filter(|pod| pod["metadata"]["name"] != first.as_str());
-    if pods.iter().any(|pod| pod["metadata"]["name"] == first.as_str() && holds(pod, "Ready")) {
-        return Err(Failure::broken(format!(
-            "{first} was back before another one could be evicted"
-        )));
+    let (with_first_name, others): (Vec<&Value>, Vec<&Value>) =
+        pods.iter().partition(|pod| pod["metadata"]["name"] == first.as_str());
+    if with_first_name.iter().any(|pod| holds(pod, "Ready")) {
+        let message = format!("{first} was back before another one could be evicted");
+        return Err(Failure::broken(message));
     }
-    world.premise(Premise::AtLeastOne("other Redis pod"), others().next().is_some());
+    world.premise(Premise::AtLeastOne("other Redis pod"), !others.is_empty());
     world.asks_one_workload()?;
-    for pod in others() {
-        match target.evict(&key_of(pod)).await {
+
+    for pod in others {
+        let key = key_of(pod);
+        match target.evict(&key).await {
             Err(TargetError::Kept { reason, .. }) => world.stage.note(reason),
-            Ok(()) => {
-                return Err(Failure::violated(format!(
-                    "{} was evicted while {first} was away",
-                    key_of(pod)
-                ))
-                .titled(&format!(
-                    "no disruption budget kept {} from being evicted while {first} was away",
-                    key_of(pod).name
-                ))
-                .pointing_to(world.stage.place_of_budget()));
-            }
             Err(error) => return Err(error.into()),
+            Ok(()) => {
+                let title = format!(
+                    "no disruption budget kept {} from being evicted while {first} was away",
+                    key.name
+                );
+                return Err(Failure::violated(format!("{key} was evicted while {first} was away"))
+                    .titled(&title)
+                    .pointing_to(world.stage.place_of_budget()));
+            }
         }
     }
     Ok(())
@@ -98,17 +101,17 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
 /// Fix otherwise: Let one budget cover exactly the {2} Redis pods and keep {1} of them.
 #[then(expr = "the budget keeps {int} of {int} available")]
 async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32) -> Step {
-    let (redis, place) = (world.stage.redis()?, world.stage.place_of_budget());
+    let redis = world.stage.redis()?;
+    let place = world.stage.place_of_budget();
     let [budget] = &redis.role.budgets[..] else {
-        return Err(Failure::violated(format!(
-            "{} budgets are for Redis",
-            redis.role.budgets.len()
-        ))
-        .pointing_to(place));
+        let message = format!("{} budgets are for Redis", redis.role.budgets.len());
+        return Err(Failure::violated(message).pointing_to(place));
     };
-    let keeps =
-        |status: &Status| (status.desired_healthy, status.expected_pods) == (available, all);
-    world.stage.await_budget(budget, &format!("keep {available} of {all}"), keeps).await.map(drop)
+
+    let is_expected =
+        |status: &BudgetStatus| status.desired_healthy == available && status.expected_pods == all;
+    world.stage.await_budget(budget, &format!("keep {available} of {all}"), is_expected).await?;
+    Ok(())
 }
 
 /// Reads the PodDisruptionBudget's status. It must cover this many pods, and keep more than half of
@@ -121,57 +124,74 @@ async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     let budgets = world.stage.redis()?.role.budgets;
     let budget =
         budgets.first().ok_or_else(|| Failure::absent("no PodDisruptionBudget selects Redis"))?;
-    let kept = world
-        .stage
-        .await_budget(budget, &format!("cover {pods} pods"), |status| status.expected_pods == pods)
-        .await?
-        .desired_healthy;
+    let covers_all = |status: &BudgetStatus| status.expected_pods == pods;
+    let status =
+        world.stage.await_budget(budget, &format!("cover {pods} pods"), covers_all).await?;
+    let kept = status.desired_healthy;
     if kept > pods / 2 {
         return Ok(());
     }
-    let failure = Failure::violated(format!(
-        "{budget} keeps {kept} of {pods} pods, so a drain may evict the majority"
-    ))
-    .titled(&format!("the disruption budget keeps {kept} of {pods} pods, expected a majority"));
-    Err(failure
-        .pointing_to(world.stage.place_around(|_| vec![budget.clone()], "/spec/minAvailable")))
+
+    let message =
+        format!("{budget} keeps {kept} of {pods} pods, so a drain may evict the majority");
+    let title = format!("the disruption budget keeps {kept} of {pods} pods, expected a majority");
+    let place = world.stage.place_around(|_| vec![budget.clone()], "/spec/minAvailable");
+    Err(Failure::violated(message).titled(&title).pointing_to(place))
 }
 
 #[derive(Deserialize)]
 struct PodDisruptionBudget {
-    status: Option<Status>,
+    status: Option<BudgetStatus>,
 }
 
-/// In k8s-openapi, the types of these fields depend on the Kubernetes version that a team's crate
-/// chooses.
+/// The status of a PodDisruptionBudget. The type of k8s-openapi is not used, because the types of
+/// its fields depend on the Kubernetes version that a team's crate chooses.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Status {
+struct BudgetStatus {
     current_healthy: i32,
     desired_healthy: i32,
     expected_pods: i32,
 }
 
+impl BudgetStatus {
+    /// Whether the budget covers at least this many pods, and all that it covers are healthy.
+    fn counts_all_as_healthy(&self, pod_count: usize) -> bool {
+        self.current_healthy == self.expected_pods
+            && usize::try_from(self.current_healthy).is_ok_and(|healthy| healthy >= pod_count)
+    }
+}
+
+async fn poll_budget(
+    target: &dyn Target,
+    budget: &ObjectKey,
+    is_expected: &impl Fn(&BudgetStatus) -> bool,
+) -> Step<Look<BudgetStatus>> {
+    let live: Option<PodDisruptionBudget> =
+        target.get(budget).await?.map(serde_json::from_value).transpose()?;
+    let status = live.and_then(|live| live.status).unwrap_or_default();
+    if is_expected(&status) {
+        return Ok(Look::Ready(status));
+    }
+    Ok(Look::NotYet(format!(
+        "it keeps {} of {}, and {} are healthy",
+        status.desired_healthy, status.expected_pods, status.current_healthy
+    )))
+}
+
 impl Stage {
+    /// Waits until the budget has an expected status, and returns it. `goal` describes that status
+    /// in messages, such as `cover 3 pods`.
     async fn await_budget(
         &self,
         budget: &ObjectKey,
-        what: &str,
-        fits: impl Fn(&Status) -> bool,
-    ) -> Step<Status> {
-        let poll = async |target: &dyn Target| {
-            let live: Option<PodDisruptionBudget> =
-                target.get(budget).await?.map(serde_json::from_value).transpose()?;
-            let status = live.and_then(|live| live.status).unwrap_or_default();
-            let seen = format!(
-                "it keeps {} of {}, and {} are healthy",
-                status.desired_healthy, status.expected_pods, status.current_healthy
-            );
-            Ok(if fits(&status) { Look::Ready(status) } else { Look::NotYet(seen) })
-        };
-        self.watch(self.default_timeout(), format!("{budget} to {what}"), poll)
+        goal: &str,
+        is_expected: impl Fn(&BudgetStatus) -> bool,
+    ) -> Step<BudgetStatus> {
+        let poll = async |target: &dyn Target| poll_budget(target, budget, &is_expected).await;
+        self.watch(self.default_timeout(), format!("{budget} to {goal}"), poll)
             .await
-            .map_err(|late| late.pointing_to(self.place_of_budget()))
+            .map_err(|failure| failure.pointing_to(self.place_of_budget()))
     }
 
     /// The location of Redis' budget, or of its workload if it has none.

@@ -1,7 +1,7 @@
-//! Steps about a master that is lost: which Redis takes over, how soon, and what that costs.
+//! Steps about the loss of a master: which Redis takes over, how soon, and which writes are lost.
 
 use crate::{
-    base::wait::{Look, Until},
+    base::wait::{Look, Until, pause},
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, Step, World,
@@ -17,61 +17,83 @@ use crate::{
         effect::has_ended,
         run::{FaultKind, Run, Victim, tracker},
         topology::election_ms,
-        traffic::Observation,
-        view::{Member, Topology, View},
+        traffic::{Comparison, Ledger, Observation},
+        view::{Member, Redis, Topology, View},
     },
 };
 use cucumber::{given, then, when};
 use std::{
-    cell::Cell,
+    cell::OnceCell,
     collections::BTreeSet,
     time::{Duration, Instant},
 };
 
-/// Redis counts its replicas once a second, and each reports once a second.
-const COUNTED: Duration = Duration::from_secs(2);
-
-/// What a vote, a promotion and two busy cores add to the settings of the Sentinels.
-const ELECTION: Duration = Duration::from_secs(2);
-/// A pause that a healthy Redis may have: a fork of a large process, a disk that writes back.
+/// How late a master may notice that a replica lags. Redis counts its replicas once a second, and
+/// each of them reports once a second.
+const REPLICA_COUNT_DELAY: Duration = Duration::from_secs(2);
+/// The default of `min-replicas-max-lag`.
+const DEFAULT_MAX_LAG_SECONDS: u64 = 10;
+/// The time that a vote, a promotion and a busy machine add to the settings of the Sentinels.
+const ELECTION_OVERHEAD: Duration = Duration::from_secs(2);
+/// A pause that a healthy Redis may have, such as for the fork of a large process or a slow disk.
 const USUAL_PAUSE: Duration = Duration::from_secs(2);
-/// How long clients may take to find the master: some connections that time out.
+/// How long clients may take to find the master. It allows for a few connections that time out.
 pub(in crate::scenario::steps) const RECONNECT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const REJOIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Returns the last master that a fault has hit, as it was before that fault.
 pub(super) fn old_master(run: &Run) -> Step<Member> {
     run.old_masters().pop().ok_or_else(|| Failure::broken("no earlier step hit the master"))
 }
 
-/// Whether most of the Sentinels that have an address name this Redis, if there are Sentinels.
-fn is_elected(view: &View, member: &Member) -> bool {
-    let sentinels = view
-        .members
+/// Counts the Sentinels that have an address and are not terminating.
+fn sentinel_count(view: &View) -> usize {
+    view.members
         .iter()
-        .filter(|other| other.is_sentinel && !other.terminating && !other.ip.is_empty())
-        .count();
-    view.topology() != Topology::Sentinel || view.votes(member) > sentinels / 2
+        .filter(|member| member.is_sentinel && !member.terminating && !member.ip.is_empty())
+        .count()
 }
 
-/// A former replica that has taken over from the old master.
+/// Whether most Sentinels name this Redis as master. Always true without Sentinels.
+fn is_elected(view: &View, member: &Member) -> bool {
+    view.topology() != Topology::Sentinel || view.votes(member) > sentinel_count(view) / 2
+}
+
+/// Returns the former replica that has taken over from the old master, if there is one.
 fn successor<'v>(run: &Run, view: &'v View, old: &'v Member) -> Option<&'v Member> {
     let observation = run.observation.borrow();
-    let before = observation
-        .view_before(observation.faults.iter().rfind(|fault| fault.master == old.pod)?)?;
-    view.successors(&old.pod).find(|new| {
-        is_elected(view, new) && before.replicas().any(|(replica, _)| replica.pod == new.pod)
-    })
+    let fault = observation.faults.iter().rfind(|fault| fault.master == old.pod)?;
+    let before = observation.view_before(fault)?;
+    let was_replica = |new: &Member| before.replicas().any(|(replica, _)| replica.pod == new.pod);
+    view.successors(&old.pod).find(|new| is_elected(view, new) && was_replica(new))
 }
 
-/// The longest that the Sentinels' settings allow: after a split vote they try again in twice
-/// `failover-timeout`.
+/// Whether a replica had taken over from the old master at the last poll.
+fn has_successor(run: &Run, old: &Member) -> bool {
+    successor(run, &run.view(), old).is_some()
+}
+
+/// Polls the deployment until `is_done` accepts what a poll shows. `goal` names it in messages.
+async fn await_view(run: &Run, wait: Until, goal: &str, is_done: impl Fn(&View) -> bool) -> Step {
+    let poll = || async {
+        let view = run.poll().await?;
+        Ok(if is_done(&view) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
+    };
+    wait.met(goal, poll).await
+}
+
+/// Returns the longest time that the Sentinels' settings allow for a failover.
 async fn failover_limit(world: &mut World) -> Step<Duration> {
+    // After a split vote the Sentinels try again, in twice `failover-timeout`.
+    const ATTEMPTS: u64 = 2;
     let monitor = sentinels::monitor(world).await?;
-    Ok(Duration::from_millis(election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, 2))
-        + 2 * ELECTION)
+    let limit_ms = election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, ATTEMPTS);
+    Ok(Duration::from_millis(limit_ms) + 2 * ELECTION_OVERHEAD)
 }
 
-/// When the failover was caused. A command that asks for one may not have shown an effect yet.
+/// Returns when the failover was caused. A command that asks for one may not have shown an effect
+/// yet.
 async fn failover_began(world: &mut World) -> Step<Instant> {
     let run = updated_run(world).await?;
     if !run.has_faults() || world.fault.promoted.is_some() {
@@ -79,20 +101,71 @@ async fn failover_began(world: &mut World) -> Step<Instant> {
         world.record_faults(&run);
     }
 
-    let watched = run.tracker.borrow().watched_fault();
-    if let Some((step, effect)) = watched.filter(|_| world.fault.awaiting_recovery().is_none())
+    let watched_fault = run.tracker.borrow().watched_fault();
+    if let Some((step, effect)) = watched_fault
+        && world.fault.awaiting_recovery().is_none()
         && let Some(began) = effect.began.or(world.fault.first_action_since(step))
     {
         return Ok(began);
     }
-    let has_successor =
-        old_master(&run).is_ok_and(|old| successor(&run, &run.view(), &old).is_some());
+
+    let is_replaced = old_master(&run).is_ok_and(|old| has_successor(&run, &old));
     let Some(record) = world.fault.last_of_redis() else { return fault_began(world) };
     // A healing cannot have caused a promotion that came before it.
-    let was_promoted_first =
-        has_successor && record.healed.is_some_and(|healed| healed.elapsed() < run.promoted_ago());
-    let began = if was_promoted_first { record.began } else { record.clock() };
-    began.map_or_else(|| fault_began(world), Ok)
+    let was_promoted_before_healing =
+        is_replaced && record.healed.is_some_and(|healed| healed.elapsed() < run.promoted_ago());
+    let began = if was_promoted_before_healing { record.began } else { record.clock() };
+    match began {
+        Some(began) => Ok(began),
+        None => fault_began(world),
+    }
+}
+
+/// The state of a wait for a master after a fault.
+struct FailoverWait<'r> {
+    run: &'r Run,
+    old: &'r Member,
+    began: Instant,
+    /// The old master may stay if it restarts within this time. `None` if it must be replaced.
+    down_after: Option<Duration>,
+    /// How long after `began` a poll first saw the old master restarted.
+    back_after: OnceCell<Duration>,
+}
+
+impl FailoverWait<'_> {
+    /// Polls once. Is ready with a description of the outcome once there is an accepted master.
+    async fn poll_once(&self) -> Step<Look<String>> {
+        let view = self.run.poll().await?;
+        let old_pod = &self.old.pod;
+        if let Some(new) = successor(self.run, &view, self.old) {
+            return Ok(Look::Ready(format!("{} is master in the place of {old_pod}", new.pod)));
+        }
+        if let Some(back_after) = self.restart_time_if_still_master(&view) {
+            let seconds = back_after.as_secs_f64();
+            let outcome = format!("{old_pod} was back after {seconds:.1} s and stayed master");
+            return Ok(Look::Ready(outcome));
+        }
+        Ok(Look::NotYet(view.to_string()))
+    }
+
+    /// Returns how long the old master took to restart, if that was soon enough and no failover can
+    /// follow any more.
+    fn restart_time_if_still_master(&self, view: &View) -> Option<Duration> {
+        let detection_time = self.down_after? + ELECTION_OVERHEAD;
+        let restarted = view
+            .masters()
+            .map(|(master, _)| master)
+            .find(|master| master.pod == self.old.pod && master.run_id != self.old.run_id)?;
+        let back_after = *self.back_after.get_or_init(|| self.began.elapsed());
+        if back_after >= detection_time {
+            return None;
+        }
+
+        // The Sentinels may still call its old address, and start a failover although it is back.
+        let is_settled = self.began.elapsed() > back_after + detection_time
+            && view.monitors().all(|(_, monitor)| monitor.flags == "master");
+        if is_settled && is_elected(view, restarted) { Some(back_after) } else { None }
+    }
 }
 
 /// Waits for a new master. With `down_after`, the old one may stay if it restarts within that time.
@@ -103,81 +176,60 @@ async fn await_new_master(
     down_after: Option<Duration>,
 ) -> Step {
     let run = world.run().await?;
-    let (old, back) = (old_master(&run)?, Cell::new(None::<Duration>));
-    let poll = || async {
-        let view = run.poll().await?;
-        if let Some(new) = successor(&run, &view, &old) {
-            return Ok(Look::Ready(format!("{} is master in the place of {}", new.pod, old.pod)));
-        }
-        let restarted = view
-            .masters()
-            .map(|(master, _)| master)
-            .find(|master| master.pod == old.pod && master.run_id != old.run_id);
-        if let Some((same, down_after)) = restarted.zip(down_after) {
-            let back =
-                back.replace(back.get().or(Some(began.elapsed()))).unwrap_or(began.elapsed());
-            // The Sentinels may still call its old address, and start a failover although it is
-            // back.
-            let is_calm = began.elapsed() > back + down_after + ELECTION
-                && view.monitors().all(|(_, monitor)| monitor.flags == "master");
-            if back < down_after + ELECTION && is_calm && is_elected(&view, same) {
-                return Ok(Look::Ready(format!(
-                    "{} was back after {:.1} s and stayed master",
-                    old.pod,
-                    back.as_secs_f64()
-                )));
-            }
-        }
-        Ok(Look::NotYet(view.to_string()))
-    };
-    let who = if run.view().topology() == Topology::Sentinel {
+    let old = old_master(&run)?;
+    let failover =
+        FailoverWait { run: &run, old: &old, began, down_after, back_after: OnceCell::new() };
+    let goal = if run.view().topology() == Topology::Sentinel {
         "most Sentinels to name another master than"
     } else {
         "a replica to replace"
     };
-    let left = limit.saturating_sub(began.elapsed());
+
     // Earlier steps may have used up the time, and a poll must still show when the failover was
     // over.
-    let wait = Until::within(left.max(2 * ELECTION)).every(POLL);
-    match wait.met::<_, Failure, _>(format!("{who} {}", old.pod), poll).await {
-        Ok(text)
-            if down_after.is_none()
-                && began.elapsed().saturating_sub(run.promoted_ago()) > limit =>
-        {
-            let took = began.elapsed().saturating_sub(run.promoted_ago());
-            let title = format!(
-                "the failover took {:.1} s, expected at most {:.1} s",
-                took.as_secs_f64(),
-                limit.as_secs_f64()
-            );
-            Err(unless_stalled(
-                &run,
-                Failure::late(format!("{text}, but only after {:.1} s", took.as_secs_f64()))
-                    .titled(&title),
-            ))
+    let timeout = limit.saturating_sub(began.elapsed()).max(2 * ELECTION_OVERHEAD);
+    let wait = Until::within(timeout).every(POLL_INTERVAL);
+    let outcome = match wait.met(format!("{goal} {}", old.pod), || failover.poll_once()).await {
+        Ok(outcome) => outcome,
+        Err(failure) => {
+            let title = format!("no replica took over from the master {} in time", old.pod);
+            let failure = diagnose::not_promoted(world, &run, failure.titled(&title)).await;
+            return Err(failure.pointing_to(world.stage.place_of_monitor()));
         }
-        Ok(text) => {
-            record_failover(world, &run, began);
-            world.fault.promoted = Some(run.master().pod);
-            world.stage.note(format!("after {:.1} s: {text}", began.elapsed().as_secs_f64()));
-            Ok(())
-        }
-        Err(late) => {
-            let late =
-                late.titled(&format!("no replica took over from the master {} in time", old.pod));
-            Err(diagnose::not_promoted(world, &run, late)
-                .await
-                .pointing_to(world.stage.place_of_monitor()))
-        }
+    };
+    if down_after.is_none() {
+        check_promotion_time(&run, began, limit, &outcome)?;
     }
+
+    record_failover(world, &run, began);
+    world.fault.promoted = Some(run.master().pod);
+    world.stage.note(format!("after {:.1} s: {outcome}", began.elapsed().as_secs_f64()));
+    Ok(())
+}
+
+/// Fails if the new master was first seen more than `limit` after the fault.
+fn check_promotion_time(run: &Run, began: Instant, limit: Duration, outcome: &str) -> Step {
+    let took = began.elapsed().saturating_sub(run.promoted_ago());
+    if took <= limit {
+        return Ok(());
+    }
+
+    let message = format!("{outcome}, but only after {:.1} s", took.as_secs_f64());
+    let title = format!(
+        "the failover took {:.1} s, expected at most {:.1} s",
+        took.as_secs_f64(),
+        limit.as_secs_f64()
+    );
+    Err(unless_stalled(run, Failure::late(message).titled(&title)))
 }
 
 /// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it
-/// restarts before they miss it.
+/// restarts before they consider it down.
 async fn await_any_master(world: &mut World) -> Step {
-    // The leader sees by its INFO of every second that the replicas follow.
-    let (limit, down_after) =
-        (failover_limit(world).await? + ELECTION, sentinels::down_after_time(world).await?);
+    // The leading Sentinel needs a little longer: it learns that the replicas follow from an INFO
+    // that it sends once a second.
+    let limit = failover_limit(world).await? + ELECTION_OVERHEAD;
+    let down_after = sentinels::down_after_time(world).await?;
     let began = failover_began(world).await?;
     recovery_is_due(world, began, limit, "the Sentinels' settings", world.stage.place_of_monitor());
     await_new_master(world, began, limit, Some(down_after)).await
@@ -186,83 +238,95 @@ async fn await_any_master(world: &mut World) -> Step {
 /// Fails if another Redis is made master within this time.
 async fn master_stays(world: &mut World, time: Duration) -> Step {
     let run = updated_run(world).await?;
-    let at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
-    let old = world.fault.promoted.clone().or(at_fault).unwrap_or_else(|| run.master().pod);
-    let (until, before) = (Instant::now() + time, run.observation.borrow().before.view.clone());
+    let master_at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
+    let master =
+        world.fault.promoted.clone().or(master_at_fault).unwrap_or_else(|| run.master().pod);
+    let deadline = Instant::now() + time;
+    let before = run.observation.borrow().before.view.clone();
     if before.replicas().next().is_none() {
         return Err(Failure::skipped("there is no replica that could become master"));
     }
-    // A cluster has other masters for its other slots.
-    let is_rival = |member: &Member| {
-        member.pod != old && (before.masters().count() == 1 || member.pod == run.master().pod)
-    };
-    let rival = |view: &View| {
-        let rival = view.redis().find(|(member, redis)| {
-            is_rival(member) && (redis.follows.is_none() || view.votes(member) > 0)
-        });
-        rival.map(|(member, _)| member.pod.clone())
-    };
-    let mut view = loop {
+
+    let last_view = loop {
         let view = run.poll().await?;
-        if let Some(other) = rival(&view) {
-            let failure =
-                Failure::violated(format!("{other} was made master in the place of {old}"));
-            return Err(failure
-                .pointing_to(world.stage.place_of_sentinel_option("down-after-milliseconds")));
+        if let Some(rival) = find_rival(&run, &before, &view, &master) {
+            let message = format!("{rival} was made master in the place of {master}");
+            let place = world.stage.place_of_sentinel_option("down-after-milliseconds");
+            return Err(Failure::violated(message).pointing_to(place));
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             break view;
         }
-        crate::base::wait::pause(POLL).await;
+        pause(POLL_INTERVAL).await;
     };
-    while !view
-        .members
-        .iter()
-        .any(|member| member.pod == old && !member.is_sentinel && is_elected(&view, member))
-    {
-        // Sentinels on a busy machine may miss a poll.
-        let is_incomplete =
-            view.members.iter().any(|member| member.is_sentinel && !member.answers());
-        if !is_incomplete || until.elapsed() > RECONNECT {
-            return Err(Failure::broken(format!(
-                "{old} is gone, or most Sentinels do not name it: {view}"
-            )));
-        }
-        crate::base::wait::pause(POLL).await;
-        view = run.poll().await?;
-        if let Some(other) = rival(&view) {
-            return Err(Failure::broken(format!(
-                "{other} was made master while Sentinels did not answer: {view}"
-            )));
-        }
-    }
+    confirm_master(&run, &before, last_view, &master, deadline).await?;
+
     if run.saw_tilt() {
-        return Err(unless_stalled(
-            &run,
-            Failure::violated(format!("{old} stayed master while no failover was possible")),
-        ));
+        let message = format!("{master} stayed master while no failover was possible");
+        return Err(unless_stalled(&run, Failure::violated(message)));
     }
-    world.stage.note(format!("{old} stayed master for {} s", time.as_secs()));
+    world.stage.note(format!("{master} stayed master for {} s", time.as_secs()));
     Ok(())
 }
 
-/// Waits until another process than the old master's is master and acknowledges the writes of the
+/// Returns another pod than `master` that calls itself master, or that a Sentinel names as master.
+/// `before` shows the deployment before any fault.
+fn find_rival(run: &Run, before: &View, view: &View, master: &str) -> Option<String> {
+    for (member, redis) in view.redis().filter(|(member, _)| member.pod != master) {
+        // A cluster has other masters for its other slots.
+        let is_in_same_shard = before.masters().count() == 1 || member.pod == run.master().pod;
+        let counts_as_master = redis.follows.is_none() || view.votes(member) > 0;
+        if is_in_same_shard && counts_as_master {
+            return Some(member.pod.clone());
+        }
+    }
+    None
+}
+
+/// Checks that `master` still exists at the end of a watch, and that most Sentinels name it.
+/// Sentinels on a busy machine may miss a poll, so it polls again while one does not answer.
+async fn confirm_master(
+    run: &Run,
+    before: &View,
+    mut view: View,
+    master: &str,
+    watch_end: Instant,
+) -> Step {
+    while !has_elected_redis(&view, master) {
+        let has_silent_sentinel =
+            view.members.iter().any(|member| member.is_sentinel && !member.answers());
+        if !has_silent_sentinel || watch_end.elapsed() > RECONNECT {
+            let message = format!("{master} is gone, or most Sentinels do not name it: {view}");
+            return Err(Failure::broken(message));
+        }
+
+        pause(POLL_INTERVAL).await;
+        view = run.poll().await?;
+        if let Some(rival) = find_rival(run, before, &view, master) {
+            let message = format!("{rival} was made master while Sentinels did not answer: {view}");
+            return Err(Failure::broken(message));
+        }
+    }
+    Ok(())
+}
+
+fn has_elected_redis(view: &View, pod: &str) -> bool {
+    view.members
+        .iter()
+        .any(|member| member.pod == pod && !member.is_sentinel && is_elected(view, member))
+}
+
+/// Waits until a process other than the old master's is master and acknowledges the writes of the
 /// clients.
-async fn clients_follow(world: &mut World, run: &Run) -> Step {
-    let (old, settling) = (old_master(run)?, run.await_masters(Some(RECONNECT)).await?);
+async fn await_clients_on_new_master(world: &mut World, run: &Run) -> Step {
+    let old = old_master(run)?;
+    let settling = run.await_masters(Some(RECONNECT)).await?;
     world.is_settled(run, "clients have not found a new master", settling).await?;
-    let poll = || async {
-        let view = run.poll().await?;
-        Ok(if run.master().run_id == old.run_id {
-            Look::NotYet(view.to_string())
-        } else {
-            Look::Ready(())
-        })
-    };
-    Until::within(RECONNECT)
-        .every(POLL)
-        .met::<_, Failure, _>("another master than the old one", poll)
-        .await?;
+
+    let wait = Until::within(RECONNECT).every(POLL_INTERVAL);
+    let has_new_master = |_: &View| run.master().run_id != old.run_id;
+    await_view(run, wait, "another master than the old one", has_new_master).await?;
+
     let settling = run.await_masters(Some(RECONNECT)).await?;
     world.is_settled(run, "clients have not found the new master", settling).await
 }
@@ -277,20 +341,19 @@ declare!(another_is_master_within: IgnoresData);
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
     let began = failover_began(world).await?;
     recovery_is_due(world, began, limit.0, "the document", None);
-    let run = world.run().await?;
-    if run
-        .observation
-        .borrow()
-        .faults
-        .last()
-        .is_some_and(|fault| old_master(&run).is_ok_and(|old| old.pod != fault.master))
-    {
+    if last_fault_missed_new_master(world.run().await?.as_ref()) {
         return Err(Failure::broken(
             "the master had changed before the last fault, which did not hit the new one",
         ));
     }
-    drop(run);
     await_new_master(world, began, limit.0, None).await
+}
+
+/// Whether the master at the time of the last fault is not the last master that a fault has hit.
+fn last_fault_missed_new_master(run: &Run) -> bool {
+    let observation = run.observation.borrow();
+    let Some(fault) = observation.faults.last() else { return false };
+    old_master(run).is_ok_and(|old| old.pod != fault.master)
 }
 
 declare!(another_is_master: IgnoresData);
@@ -303,7 +366,7 @@ async fn another_is_master(world: &mut World) -> Step {
     await_any_master(world).await?;
     let run = world.run().await?;
     let old = old_master(&run)?;
-    world.premise(Premise::Failover, successor(&run, &run.view(), &old).is_some());
+    world.premise(Premise::Failover, has_successor(&run, &old));
     Ok(())
 }
 
@@ -333,7 +396,7 @@ declare!(the_same_stays_master: IgnoresData);
 /// of the fault.
 #[then("the same Redis stays master for twice as long as a failover takes")]
 async fn the_same_stays_master(world: &mut World) -> Step {
-    let time = (sentinels::down_after_time(world).await? + ELECTION) * 2;
+    let time = (sentinels::down_after_time(world).await? + ELECTION_OVERHEAD) * 2;
     master_stays(world, time).await
 }
 
@@ -342,18 +405,22 @@ declare!(the_master_stands_still: InjectsFault);
 /// it continue.
 #[when("the master is frozen for half of down-after-milliseconds")]
 async fn the_master_stands_still(world: &mut World) -> Step {
-    let half = (sentinels::down_after_time(world).await? / 2).max(USUAL_PAUSE);
+    let freeze_time = (sentinels::down_after_time(world).await? / 2).max(USUAL_PAUSE);
     inject_fault(world, Victim::Master, FaultKind::Freeze).await?;
-    let (run, began) = (world.run().await?, fault_began(world)?);
-    run.pass(half.saturating_sub(began.elapsed())).await?;
+    let run = world.run().await?;
+    let began = fault_began(world)?;
+    run.pass(freeze_time.saturating_sub(began.elapsed())).await?;
     run.heal().await?;
     a_fault_is_healed(world, "it runs again");
-    // A master that is silent for nearly the whole time is rightly replaced.
-    if began.elapsed() > half * 8 / 5 {
+
+    // The Sentinels are right to replace a master that is silent for nearly all of
+    // `down-after-milliseconds`.
+    let longest_freeze = freeze_time * 8 / 5;
+    if began.elapsed() > longest_freeze {
         return Err(Failure::broken(format!(
             "it was frozen for {} ms and not for {}",
             began.elapsed().as_millis(),
-            half.as_millis()
+            freeze_time.as_millis()
         )));
     }
     Ok(())
@@ -363,19 +430,17 @@ declare!(every_sentinel_names_the_new_master: IgnoresData);
 /// Waits until the failover is over for all Sentinels, not only for most.
 #[then("every Sentinel names the new master")]
 async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
-    let (limit, run) = (failover_limit(world).await?, updated_run(world).await?);
+    let limit = failover_limit(world).await?;
+    let run = updated_run(world).await?;
     let old = old_master(&run)?;
-    let poll = || async {
-        let view = run.poll().await?;
-        let sentinels = view
-            .members
-            .iter()
-            .filter(|member| member.is_sentinel && !member.terminating && !member.ip.is_empty());
-        let is_over =
-            successor(&run, &view, &old).is_some_and(|new| view.votes(new) == sentinels.count());
-        Ok(if is_over { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
-    };
-    Until::within(limit).every(POLL).met("every Sentinel to name the new master", poll).await
+
+    let wait = Until::within(limit).every(POLL_INTERVAL);
+    let is_over = |view: &View| has_unanimous_successor(&run, view, &old);
+    await_view(&run, wait, "every Sentinel to name the new master", is_over).await
+}
+
+fn has_unanimous_successor(run: &Run, view: &View, old: &Member) -> bool {
+    successor(run, view, old).is_some_and(|new| view.votes(new) == sentinel_count(view))
 }
 
 declare!(clients_write_again: IgnoresData);
@@ -383,12 +448,13 @@ declare!(clients_write_again: IgnoresData);
 /// failover.
 #[then("clients can write again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {
-    let (limit, run) = (failover_limit(world).await?, updated_run(world).await?);
-    clients_follow(world, &run).await?;
+    let limit = failover_limit(world).await?;
+    let run = updated_run(world).await?;
+    await_clients_on_new_master(world, &run).await?;
     world
         .outage_is_within(limit)
         .await
-        .map_err(|late| late.pointing_to(world.stage.place_of_monitor()))
+        .map_err(|failure| failure.pointing_to(world.stage.place_of_monitor()))
 }
 
 /// Reads back all acknowledged writes. Only the old master's last writes before the fault may be
@@ -396,79 +462,105 @@ async fn clients_write_again(world: &mut World) -> Step {
 #[then("no write is lost except the last ones to the old master")]
 async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     let run = updated_run(world).await?;
-    clients_follow(world, &run).await?;
+    await_clients_on_new_master(world, &run).await?;
     let (ledger, comparison) = world.read_back(&run).await?;
-    let (master, old_masters, views) =
-        (run.master(), run.old_masters(), run.observation.borrow().views.clone());
-    // An old master may have restarted, and acknowledged more before it was replaced.
-    let processes = views
-        .iter()
-        .flat_map(View::masters)
-        .filter(|(member, _)| old_masters.iter().any(|old| old.pod == member.pod));
-    let old: BTreeSet<&String> = processes
-        .flat_map(|(member, _)| &member.run_id)
-        .filter(|id| Some(*id) != master.run_id.as_ref())
-        .collect();
-    let of_others: usize = comparison
+    let old_run_ids = old_master_run_ids(&run);
+
+    let lost_by_new_master: usize = comparison
         .missed_of
         .iter()
-        .filter(|(run_id, _)| !old.contains(run_id))
+        .filter(|(run_id, _)| !old_run_ids.contains(*run_id))
         .map(|(_, missed)| missed)
         .sum();
-    if of_others > 0 || comparison.phantom > 0 {
-        return Err(diagnose::lost(
-            world,
-            &run,
-            format!(
-                "{of_others} writes are lost that the new master had acknowledged: {comparison}"
-            ),
-        )
-        .await
-        .titled(&format!("{of_others} writes are lost that the new master had acknowledged")));
+    if lost_by_new_master > 0 || comparison.phantom > 0 {
+        let title =
+            format!("{lost_by_new_master} writes are lost that the new master had acknowledged");
+        let message = format!("{title}: {comparison}");
+        return Err(diagnose::lost(world, &run, message).await.titled(&title));
     }
-    let (earlier, _) = run.observation.borrow().loss();
-    if earlier > 0 {
-        return Err(diagnose::lost(
-            world,
-            &run,
-            format!(
-                "{earlier} writes are lost that the replicas had before the fault: {comparison}"
-            ),
-        )
-        .await
-        .titled(&format!("{earlier} writes are lost that the replicas had before the fault")));
+
+    let (lost_before_fault, _) = run.observation.borrow().loss();
+    if lost_before_fault > 0 {
+        let title =
+            format!("{lost_before_fault} writes are lost that the replicas had before the fault");
+        let message = format!("{title}: {comparison}");
+        return Err(diagnose::lost(world, &run, message).await.titled(&title));
     }
-    // A lost master takes with it what no replica had yet, and nothing from before.
-    let alone = alone_at_most(&run);
-    let last_of = |run_id: &&String| {
-        let acknowledged = ledger
-            .writes
-            .iter()
-            .filter(|write| write.is_acknowledged() && write.run_id.as_deref() == Some(run_id));
-        acknowledged.map(|write| write.answered_unix_ns).max()
-    };
-    let ends: Vec<u64> = old.iter().filter_map(last_of).collect();
-    let is_last = |at: &&u64| {
-        ends.iter()
-            .any(|end| end.checked_sub(**at).is_some_and(|gap| Duration::from_nanos(gap) <= alone))
-    };
-    match comparison.missed_unix_ns.iter().filter(|at| !is_last(at)).count() {
-        0 if world.has_lost_all(&ledger, &comparison) => Err(Failure::skipped(
+
+    // A lost master takes with it the writes that no replica had yet, and no earlier ones.
+    let window = alone_at_most(&run);
+    let lost_early = count_early_losses(&ledger, &comparison, &old_run_ids, window);
+    if lost_early > 0 {
+        let title = format!(
+            "{lost_early} writes are lost that a master had acknowledged long before its end"
+        );
+        let message = format!(
+            "{lost_early} writes are lost that a master had acknowledged {} s before its end: \
+             {comparison}",
+            window.as_secs()
+        );
+        return Err(diagnose::lost(world, &run, message).await.titled(&title));
+    }
+
+    if world.has_lost_all(&ledger, &comparison) {
+        return Err(Failure::skipped(
             "all writes from before the fault are lost, but all were recent; add before the \
              fault: And clients have written keys",
-        )),
-        0 => Ok(()),
-        early => {
-            let seen = format!(
-                "{early} writes are lost that a master had acknowledged {} s before its end: \
-                 {comparison}",
-                alone.as_secs()
-            );
-            Err(diagnose::lost(world, &run, seen).await.titled(&format!(
-                "{early} writes are lost that a master had acknowledged long before its end"
-            )))
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the run ids of the master processes in the pods that faults have hit, except for that
+/// of the current master. A pod can have several: it may have restarted, and acknowledged more
+/// writes before it was replaced.
+fn old_master_run_ids(run: &Run) -> BTreeSet<String> {
+    let current_run_id = run.master().run_id;
+    let old_masters = run.old_masters();
+    let observation = run.observation.borrow();
+
+    let mut run_ids = BTreeSet::new();
+    for (member, _) in observation.views.iter().flat_map(View::masters) {
+        let was_hit = old_masters.iter().any(|old| old.pod == member.pod);
+        if was_hit && member.run_id != current_run_id {
+            run_ids.extend(member.run_id.clone());
         }
     }
+    run_ids
+}
+
+/// Counts the lost writes that were not acknowledged within `window` before the last
+/// acknowledgement of an old master.
+fn count_early_losses(
+    ledger: &Ledger,
+    comparison: &Comparison,
+    old_run_ids: &BTreeSet<String>,
+    window: Duration,
+) -> usize {
+    let ends_ns: Vec<u64> =
+        old_run_ids.iter().filter_map(|run_id| last_acknowledgement_ns(ledger, run_id)).collect();
+
+    let mut count = 0;
+    for &acknowledged_ns in &comparison.missed_unix_ns {
+        let is_in_window = ends_ns
+            .iter()
+            .filter_map(|end_ns| end_ns.checked_sub(acknowledged_ns))
+            .any(|gap_ns| Duration::from_nanos(gap_ns) <= window);
+        if !is_in_window {
+            count += 1;
+        }
+    }
+    count
+}
+
+/// Returns the Unix time at which this Redis process acknowledged its last write.
+fn last_acknowledgement_ns(ledger: &Ledger, run_id: &str) -> Option<u64> {
+    ledger
+        .writes
+        .iter()
+        .filter(|write| write.is_acknowledged() && write.run_id.as_deref() == Some(run_id))
+        .map(|write| write.answered_unix_ns)
+        .max()
 }
 
 declare!(the_old_master_comes_back: ChecksWrites);
@@ -476,57 +568,68 @@ declare!(the_old_master_comes_back: ChecksWrites);
 /// must not be master in between.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
-    if updated_run(world).await?.observation.borrow().topology == Topology::Cluster {
-        return Box::pin(rejoins_its_shard(world)).await;
+    let is_cluster = updated_run(world).await?.observation.borrow().topology == Topology::Cluster;
+    if is_cluster {
+        return Box::pin(await_rejoin_of_shard(world)).await;
     }
-    let (ledger, run) = (world.ledger().await?, sentinels::agreed(world).await?);
-    let (old, seen) = (old_master(&run)?.pod, roles_over_time(&run).await?);
-    if seen.masters().iter().all(|master| *master == old) {
+
+    let ledger = world.ledger().await?;
+    let run = sentinels::agreed(world).await?;
+    let old_pod = old_master(&run)?.pod;
+    let roles = roles_over_time(&run).await?;
+    if roles.masters().iter().all(|master| *master == old_pod) {
         return Err(Failure::skipped(format!(
-            "{old} restarted before the Sentinels replaced it, so there is no old master"
+            "{old_pod} restarted before the Sentinels replaced it, so there is no old master"
         )));
     }
+
     // A master that was frozen or cut off keeps its role until the Sentinels reach it. No start
     // script can change that.
     let has_restarted = has_ended(&old_master(&run)?, &run.view());
-    if has_restarted && seen.again_master(&old).is_some() {
-        let failure = Failure::violated(format!(
-            "{old} came back as a master before it followed the new one"
-        ))
-        .fixed_by(crate::rules::START_SCRIPT_ADVICE);
-        return Err(failure.pointing_to(world.stage.place_of_field("/command")));
+    if has_restarted && roles.again_master(&old_pod).is_some() {
+        let message = format!("{old_pod} came back as a master before it followed the new one");
+        return Err(Failure::violated(message)
+            .fixed_by(crate::rules::START_SCRIPT_ADVICE)
+            .pointing_to(world.stage.place_of_field("/command")));
     }
-    world.stage.note(format!("{old} follows again"));
+
+    world.stage.note(format!("{old_pod} follows again"));
     sentinels::each_has(world, &run, &ledger).await
 }
 
-/// A replica of a Cluster redirects reads. It has the writes if its master has them, and it has
-/// reached that master's offset.
-async fn rejoins_its_shard(world: &mut World) -> Step {
+/// Checks that the old master of a Redis Cluster shard becomes a replica with every write.
+///
+/// Such a replica redirects reads. It has the writes if its master has them, and it has reached
+/// that master's offset.
+async fn await_rejoin_of_shard(world: &mut World) -> Step {
     let (_, comparison) = world.comparison().await?;
     let run = world.run().await?;
     let old = old_master(&run)?;
     let view = run.poll().await?;
-    let Some(new) = successor(&run, &view, &old).and_then(Member::redis) else {
+    let Some(new_master) = successor(&run, &view, &old).and_then(Member::redis) else {
         return Err(Failure::skipped(Premise::Failover.reason()));
     };
-    let poll = || async {
-        let view = run.poll().await?;
-        let replica =
-            view.replicas().find(|(member, _)| member.pod == old.pod).map(|(_, redis)| redis);
-        let is_in_sync = replica.is_some_and(|own| {
-            own.link_up && own.replication_id == new.replication_id && own.offset >= new.offset
-        });
-        Ok(if is_in_sync { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
-    };
-    let wait = Until::within(world.stage.start_limit()?).every(Duration::from_millis(250));
-    wait.met::<_, Failure, _>(format!("{} to follow the new master", old.pod), poll).await?;
+
+    let wait = Until::within(world.stage.start_limit()?).every(REJOIN_POLL_INTERVAL);
+    let goal = format!("{} to follow the new master", old.pod);
+    await_view(&run, wait, &goal, |view| has_caught_up(view, &old.pod, new_master)).await?;
     world.stage.note(format!("{} follows again", old.pod));
+
     if comparison.is_whole() {
-        Ok(())
-    } else {
-        Err(diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary()))
+        return Ok(());
     }
+    let failure = diagnose::lost(world, &run, comparison.to_string()).await;
+    Err(failure.titled(&comparison.summary()))
+}
+
+/// Whether the pod is a replica of this master and has reached its offset.
+fn has_caught_up(view: &View, pod: &str, master: &Redis) -> bool {
+    let Some((_, replica)) = view.replicas().find(|(member, _)| member.pod == pod) else {
+        return false;
+    };
+    replica.link_up
+        && replica.replication_id == master.replication_id
+        && replica.offset >= master.offset
 }
 
 declare!(each_pod_is_deleted: InjectsFault);
@@ -535,26 +638,29 @@ declare!(each_pod_is_deleted: InjectsFault);
 #[when("each Redis pod is deleted, one after the other")]
 async fn each_pod_is_deleted(world: &mut World) -> Step {
     for instance in world.every_redis().await? {
-        let delete = async |run: &Run| {
-            let pod = run.view().members.into_iter().filter(|member| member.pod == instance.name);
-            Ok(run.inject_fault(FaultKind::Delete, &pod.collect::<Vec<_>>()).await?)
-        };
+        let delete = async |run: &Run| delete_pod(run, &instance.name).await;
         world.inject_with(Some(FaultKind::Delete.event()), delete).await?;
         world.redis_becomes_ready(None).await?;
     }
     Ok(())
 }
 
-/// The longest that a master acknowledges writes which no replica gets, by the lag that it allows
-/// them.
-pub(super) fn alone_at_most(run: &Run) -> Duration {
-    let lag = run.observation.borrow().shards[0]
-        .config
-        .get("min-replicas-max-lag")
-        .and_then(|lag| lag.parse().ok());
-    Duration::from_secs(lag.unwrap_or(10)) + COUNTED + ELECTION
+async fn delete_pod(run: &Run, pod: &str) -> Step {
+    let mut victims = run.view().members;
+    victims.retain(|member| member.pod == pod);
+    Ok(run.inject_fault(FaultKind::Delete, &victims).await?)
 }
 
+/// Returns the longest time for which a master may acknowledge writes that no replica gets. It
+/// follows from `min-replicas-max-lag`.
+pub(super) fn alone_at_most(run: &Run) -> Duration {
+    let observation = run.observation.borrow();
+    let setting = observation.shards[0].config.get("min-replicas-max-lag");
+    let max_lag = setting.and_then(|lag| lag.parse().ok()).unwrap_or(DEFAULT_MAX_LAG_SECONDS);
+    Duration::from_secs(max_lag) + REPLICA_COUNT_DELAY + ELECTION_OVERHEAD
+}
+
+/// Stops observing the roles of the servers, and returns which of them was master when.
 pub(super) async fn roles_over_time(run: &Run) -> Step<Observation> {
     run.stop_observing().await?.ok_or_else(|| {
         Failure::broken("no earlier step injected a fault into a set with Sentinels")

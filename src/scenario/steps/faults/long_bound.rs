@@ -1,13 +1,16 @@
-//! Shortens the wait before a fault when a scenario allows a long loss: it asks for the snapshot
-//! that a save rule would take in time.
+//! Shortens the wait before a fault when a scenario allows a long span of writes to be lost.
+//!
+//! That span is the "bound". Only writes that are older than the bound must survive, so a scenario
+//! would have to wait that long. Instead, Redis takes the snapshot now that its save rules would
+//! take within the bound.
 
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Step, World, world::runtime::Instance},
     survival::{
         replies,
         run::Run,
-        traffic::{Answer, Endpoint},
+        traffic::{Answer, Client, Endpoint},
     },
 };
 use std::time::Duration;
@@ -15,100 +18,121 @@ use std::time::Duration;
 /// A bound up to this is waited for in real time. Linux writes a file back within about this time,
 /// so `appendfsync no` meets any longer one.
 pub(in crate::scenario::steps) const REAL_TIME: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What the settings of one master say about a bound.
+/// Whether and how the settings of one Redis get a write to disk within a bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Persistence {
+    /// The append-only file is on.
     AppendOnly,
     /// A save rule takes a snapshot in time after this many changes.
-    Snapshot {
-        changes: u64,
-    },
-    /// No save rule takes one in time; these are the rules.
+    Snapshot { changes: u64 },
+    /// No save rule takes a snapshot in time. Holds the value of `save`.
     TooLate(String),
 }
 
 impl Persistence {
-    /// `changes` is how many the clients of the scenario make within the bound.
-    fn of_rules(save: &str, bound: Duration, changes: u64) -> Self {
+    /// Finds the rule that needs the fewest changes, among those that take a snapshot within the
+    /// bound. `save` holds pairs of seconds and changes, such as `3600 1 300 100`. `changes_made`
+    /// is how many changes the clients of the scenario make within the bound.
+    fn from_save_rules(save: &str, bound: Duration, changes_made: u64) -> Self {
         let numbers: Vec<u64> =
             save.split_whitespace().map_while(|number| number.parse().ok()).collect();
-        let in_time = numbers
-            .chunks_exact(2)
-            .filter(|rule| rule[0] <= bound.as_secs() && rule[1] <= changes.max(1));
-        in_time
-            .map(|rule| rule[1])
-            .min()
-            .map_or_else(|| Self::TooLate(save.to_owned()), |changes| Self::Snapshot { changes })
+        let (rules, _) = numbers.as_chunks::<2>();
+        let fewest_changes = rules
+            .iter()
+            .filter(|&&[seconds, changes]| {
+                seconds <= bound.as_secs() && changes <= changes_made.max(1)
+            })
+            .map(|&[_, changes]| changes)
+            .min();
+        match fewest_changes {
+            Some(changes) => Self::Snapshot { changes },
+            None => Self::TooLate(save.to_owned()),
+        }
     }
 }
 
 impl World {
-    /// Lets each Redis do now what its settings would do within the bound. Returns those of the
-    /// masters, or `None` if `SAVE` is disabled.
+    /// Lets each Redis take the snapshot now that its settings would take within the bound. Returns
+    /// the persistence of each master, or `None` if `SAVE` is disabled.
     pub(in crate::scenario::steps) async fn persist_early(
         &mut self,
         run: &Run,
         bound: Duration,
     ) -> Step<Option<Vec<Persistence>>> {
-        let (masters, mut found) = (self.every_master().await?, Vec::new());
-        // After a fault a replica may be away.
-        let all = if run.has_faults() { masters.clone() } else { self.every_redis().await? };
-        for redis in &all {
-            let persistence = if self
-                .setting_of(redis, "appendonly")
-                .await?
-                .is_some_and(|value| value.eq_ignore_ascii_case("yes"))
-            {
-                Persistence::AppendOnly
-            } else {
-                let save = self.setting_of(redis, "save").await?.unwrap_or_default();
-                Persistence::of_rules(
-                    &save,
-                    bound,
-                    changes_to_save(self, run, &redis.endpoint).await?,
-                )
-            };
-            if matches!(persistence, Persistence::Snapshot { .. })
-                && !save_snapshot(self, &redis.endpoint).await?
-            {
-                return Ok(None);
+        let masters = self.every_master().await?;
+        // After a fault a replica may be down.
+        let instances = if run.has_faults() { masters.clone() } else { self.every_redis().await? };
+
+        let mut master_persistence = Vec::new();
+        for redis in &instances {
+            let persistence = read_persistence(self, run, redis, bound).await?;
+            if matches!(persistence, Persistence::Snapshot { .. }) {
+                let is_save_allowed = save_snapshot(self, &redis.endpoint).await?;
+                if !is_save_allowed {
+                    return Ok(None);
+                }
             }
-            found.extend(
-                masters.iter().any(|master| master.name == redis.name).then_some(persistence),
-            );
+            if masters.iter().any(|master| master.name == redis.name) {
+                master_persistence.push(persistence);
+            }
         }
-        Ok(Some(found))
+        Ok(Some(master_persistence))
     }
 }
 
-/// How many changes count for a save rule. Clients that keep writing may reach any number.
-async fn changes_to_save(world: &mut World, run: &Run, redis: &Endpoint) -> Step<u64> {
-    let info = world.reply(redis, &["INFO", "persistence"]).await?.text().unwrap_or_default();
-    let so_far = replies::field(&info, "rdb_changes_since_last_save")
-        .and_then(|changes| changes.parse().ok());
-    Ok(so_far.filter(|_| run.write_progress().is_none()).unwrap_or(u64::MAX))
+async fn read_persistence(
+    world: &mut World,
+    run: &Run,
+    redis: &Instance,
+    bound: Duration,
+) -> Step<Persistence> {
+    let append_only = world.setting_of(redis, "appendonly").await?;
+    if append_only.is_some_and(|value| value.eq_ignore_ascii_case("yes")) {
+        return Ok(Persistence::AppendOnly);
+    }
+
+    let save = world.setting_of(redis, "save").await?.unwrap_or_default();
+    let changes = changes_to_save(world, run, &redis.endpoint).await?;
+    Ok(Persistence::from_save_rules(&save, bound, changes))
 }
 
-/// Returns whether Redis knows and allows the command. A snapshot that fails shows as a loss, as
-/// that of the rule would.
+/// Returns how many changes count for a save rule, or `u64::MAX` if Redis does not report that.
+async fn changes_to_save(world: &mut World, run: &Run, redis: &Endpoint) -> Step<u64> {
+    let info = world.reply(redis, &["INFO", "persistence"]).await?.text().unwrap_or_default();
+    // Clients that keep writing may reach any number.
+    if run.write_progress().is_some() {
+        return Ok(u64::MAX);
+    }
+    let changes = replies::field(&info, "rdb_changes_since_last_save");
+    Ok(changes.and_then(|changes| changes.parse().ok()).unwrap_or(u64::MAX))
+}
+
+/// Sends `SAVE`, and returns whether Redis knows and allows the command. A snapshot that fails
+/// shows later as lost data, as that of a save rule would.
 pub(in crate::scenario::steps) async fn save_snapshot(
     world: &mut World,
     redis: &Endpoint,
 ) -> Step<bool> {
     let client = world.client().await?;
-    let poll = || async {
-        Ok(match client.command(redis, &["SAVE"]).await?.answer {
-            Answer::Value(_) => Look::Ready(true),
-            Answer::Refused(reason) if !reason.contains("in progress") => {
-                Look::Ready(!reason.contains("unknown command") && !reason.contains("NOPERM"))
-            }
-            Answer::Refused(reason) | Answer::Unknown(reason) => Look::NotYet(reason),
-        })
-    };
-    let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(200));
-    let saved = wait.met::<_, Failure, _>(format!("a snapshot of {redis}"), poll).await;
-    saved.map_err(|late| late.undecided_if(Some("the run could not be shortened".into())))
+    Until::within(world.stage.default_timeout())
+        .every(POLL_INTERVAL)
+        .met(format!("a snapshot of {redis}"), || try_save(&client, redis))
+        .await
+        .map_err(|failure| failure.undecided_if(Some("the run could not be shortened".into())))
+}
+
+/// One attempt of [`save_snapshot`]. It must be repeated while another snapshot is in progress.
+async fn try_save(client: &Client, redis: &Endpoint) -> Step<Look<bool>> {
+    Ok(match client.command(redis, &["SAVE"]).await?.answer {
+        Answer::Value(_) => Look::Ready(true),
+        Answer::Refused(reason) if !reason.contains("in progress") => {
+            let is_disabled = reason.contains("unknown command") || reason.contains("NOPERM");
+            Look::Ready(!is_disabled)
+        }
+        Answer::Refused(reason) | Answer::Unknown(reason) => Look::NotYet(reason),
+    })
 }
 
 #[cfg(test)]
@@ -131,6 +155,6 @@ mod tests {
             || Persistence::TooLate(save.into()),
             |changes| Persistence::Snapshot { changes },
         );
-        assert_eq!(Persistence::of_rules(save, Duration::from_mins(15), made), expected);
+        assert_eq!(Persistence::from_save_rules(save, Duration::from_mins(15), made), expected);
     }
 }

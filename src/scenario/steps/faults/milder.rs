@@ -1,5 +1,8 @@
-//! Says on the line of a guarantee where its fault was milder than its words, or than in
-//! production.
+//! Adds caveats to a passing scenario whose fault was milder than its steps suggest, or milder than
+//! it would be in production.
+//!
+//! The report shows a caveat on the line of the guarantee, such as "without a power cut". To add
+//! one is to "qualify" the pass.
 
 use super::{
     record::{self, FaultRecord},
@@ -22,16 +25,16 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
 
-/// `phrase` stands on the line of the guarantee.
+/// Adds a caveat. `summary` is the short text on the line of the guarantee.
 pub(in crate::scenario::steps) fn qualify(
     world: &mut World,
-    phrase: &str,
+    summary: &str,
     reason: impl Into<String>,
 ) {
-    world.stage.assumed.add(Assumption::new(Kind::Caveat, Effect::Helps, phrase, reason));
+    world.stage.assumed.add(Assumption::new(Kind::Caveat, Effect::Helps, summary, reason));
 }
 
-/// For a scenario whose steps have passed.
+/// Adds all caveats that apply to a scenario whose steps have passed.
 pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     Box::pin(retried::qualify_pass(world)).await?;
     qualify_same_node(world)?;
@@ -40,25 +43,14 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     }
     record::update(world);
 
-    let is_empty = |world: &World| !world.fault.records.values().any(FaultRecord::has_hit_anything);
-    // No step shows whether a team meant its operation as a restart. Those of the built-in
-    // documents are known.
-    let is_backup = world
-        .stage
-        .case
-        .scenario
-        .steps
-        .last()
-        .is_some_and(|step| Property::ChecksBackup.is_of(step));
-    let may_mean_restart = world.fault.has_operation_before(world.step)
-        && !is_backup
-        && !world.stage.case.is_built_in();
     if let Some(reason) = unfinished_rollout(world).await? {
         qualify(world, "before the end of the rollout", reason);
-    } else if may_mean_restart && is_empty(world) {
-        qualify_unless_redis_was_hit(world, 0);
-    } else if may_mean_restart {
-        qualify_spared_pods(world).await?;
+    } else if may_have_meant_restart(world) {
+        if world.fault.records.values().any(FaultRecord::has_hit_anything) {
+            qualify_spared_pods(world).await?;
+        } else {
+            qualify_unless_redis_was_hit(world, 0);
+        }
     }
 
     if world.fault.has_read_stale_replica {
@@ -70,7 +62,7 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     let mut checks =
         world.stage.case.scenario.steps.iter().filter(|step| step.ty == StepType::Then);
     let may_check_data = checks.any(|step| !Property::IgnoresData.is_of(step));
-    if may_check_data && world.engine.run.as_deref().is_some_and(rests_on_page_cache) {
+    if may_check_data && world.engine.run.as_deref().is_some_and(relies_on_page_cache) {
         let reason = "the lost node kept the writes that Redis had not synced; test their loss \
                       with: When \"power-cut\" happens to it";
         qualify(world, "without a power cut", reason);
@@ -78,22 +70,28 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Says so if a new pod found the data only because the scheduler chose the node of the old one.
+/// Whether the scenario ran an operation that may have been meant as a restart. No step shows what
+/// a team meant, but the operations of the built-in documents are known.
+fn may_have_meant_restart(world: &World) -> bool {
+    let case = &world.stage.case;
+    let is_backup =
+        case.scenario.steps.last().is_some_and(|step| Property::ChecksBackup.is_of(step));
+    world.fault.has_operation_before(world.step) && !is_backup && !case.is_built_in()
+}
+
+/// Adds a caveat if a new pod found the data only because the scheduler chose the node of the old
+/// one.
 fn qualify_same_node(world: &mut World) -> Step {
     let Some(run) = world.engine.run.clone() else { return Ok(()) };
     let masters = run.shard_masters();
     let observation = run.observation.borrow();
-    if !observation
-        .shards
-        .iter()
-        .zip(&masters)
-        .any(|(shard, master)| found_data_on_node(&observation, shard, master))
-    {
+    let mut shards = observation.shards.iter().zip(&masters);
+    if !shards.any(|(shard, master)| found_data_on_node(&observation, shard, master)) {
         return Ok(());
     }
 
-    let written = world.stage.written()?;
-    if !written.get(&run.plan.redis.server.id.workload).is_some_and(is_pinned_to_node) {
+    let manifests = world.stage.written()?;
+    if !manifests.get(&run.plan.redis.server.id.workload).is_some_and(is_pinned_to_node) {
         let reason = "the pod stays on its node; on another node it would start without the data, \
                       which is on a hostPath";
         qualify(world, "assuming that the pod stays on its node", reason);
@@ -104,32 +102,42 @@ fn qualify_same_node(world: &mut World) -> Step {
 /// Whether `master` is a new pod on the old one's node, with no other source for its data than a
 /// hostPath.
 fn found_data_on_node(observation: &Observation, shard: &Shard, master: &Member) -> bool {
-    let (before, persistence) = (&observation.before.view, &shard.persistence);
-    let is_stored =
+    let before = &observation.before.view;
+    if before.replicas().next().is_some() {
+        return false;
+    }
+
+    let persistence = &shard.persistence;
+    let is_on_host_path =
         persistence.is_on_host_path() && (persistence.append_only || persistence.snapshots);
-    let is_kept = shard.read_back.as_ref().is_none_or(|read| read.lost == 0);
-    let has_stayed = before
+    let has_all_data = shard.read_back.as_ref().is_none_or(|read_back| read_back.lost == 0);
+    let is_new_on_same_node = before
         .redis()
         .any(|(old, _)| old.pod == shard.pod && old.uid != master.uid && old.node == master.node);
-    is_stored && is_kept && has_stayed && before.replicas().next().is_none()
+    is_on_host_path && has_all_data && is_new_on_same_node
 }
 
+/// Whether the pods of the workload always come back on the same node.
 fn is_pinned_to_node(object: &Object) -> bool {
     let Some(workload) = Workload::of(object) else { return false };
-    let field = |name: &str| {
-        object.at(&format!("{}/{name}", workload.pod_spec())).filter(|value| !value.is_null())
-    };
-    let selectors =
+    if object.kind() == "DaemonSet" || object.is_of_compose() {
+        return true;
+    }
+
+    let pod_spec = workload.pod_spec();
+    let field =
+        |name: &str| object.at(&format!("{pod_spec}/{name}")).filter(|value| !value.is_null());
+    let selector_fields =
         ["nodeSelector", "affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution"];
-    let terms: String = selectors.into_iter().filter_map(field).map(ToString::to_string).collect();
-    let names_node = field("nodeName").is_some()
-        || terms.contains("kubernetes.io/hostname")
-        || terms.contains("metadata.name");
-    names_node || object.kind() == "DaemonSet" || object.is_of_compose()
+    let selectors: String =
+        selector_fields.into_iter().filter_map(field).map(ToString::to_string).collect();
+    field("nodeName").is_some()
+        || selectors.contains("kubernetes.io/hostname")
+        || selectors.contains("metadata.name")
 }
 
-/// Names the workloads whose old pods outlived an operation that may have been meant to replace
-/// them.
+/// Adds a caveat for each workload whose old pods outlived an operation that may have been meant to
+/// replace them.
 async fn qualify_spared_pods(world: &mut World) -> Step {
     let spared: Vec<ObjectKey> =
         world.fault.requests.keys().filter(|key| world.fault.has_spared(key)).cloned().collect();
@@ -145,23 +153,22 @@ async fn qualify_spared_pods(world: &mut World) -> Step {
         held_back.extend(record.pods.held_back(target.as_ref()).await?);
     }
     for workload in held_back.iter().filter(|workload| !spared.contains(workload)) {
-        qualify(
-            world,
-            "with old pods left",
-            format!(
-                "`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"
-            ),
+        let reason = format!(
+            "`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"
         );
+        qualify(world, "with old pods left", reason);
     }
     Ok(())
 }
 
-/// For a check that data or readiness has outlasted the steps from this one on.
+/// Adds a caveat if the steps from this index on did not restart Redis. A check that data or
+/// readiness has outlasted those steps proves little then.
 pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(world: &mut World, step: usize) {
     // A restore needs no restart.
     if world.grounds.data_was_deleted {
         return;
     }
+
     if world.fault.has_hit_redis_since(step) {
         if world.fault.awaiting_recovery().is_none() {
             qualify(
@@ -193,38 +200,44 @@ pub(in crate::scenario::steps) async fn require_finished_rollout(world: &mut Wor
     }
 }
 
-/// Whether a master has read its data from a node that was stopped, and would lose some at a power
-/// cut.
-fn rests_on_page_cache(run: &Run) -> bool {
-    let stopped = &run.tracker.borrow().on_stopped_nodes;
+/// Whether a master has read its data from a node that was stopped, and would have lost some of it
+/// at a power cut.
+fn relies_on_page_cache(run: &Run) -> bool {
+    let tracker = run.tracker.borrow();
+    let pods_on_stopped_nodes = &tracker.on_stopped_nodes;
+    if pods_on_stopped_nodes.is_empty() {
+        return false;
+    }
+
     let observation = run.observation.borrow();
+    let before = &observation.before.view;
     for (shard, master) in observation.shards.iter().zip(run.shard_masters()) {
-        let has_run_elsewhere = observation
-            .before
-            .view
+        let ran_on_another_node = before
             .redis()
-            .any(|(old, _)| old.pod == master.pod && !stopped.contains(&old.pod));
+            .any(|(old, _)| old.pod == master.pod && !pods_on_stopped_nodes.contains(&old.pod));
         let syncs_later = shard.persistence.append_only
             && shard.config.get("appendfsync").is_none_or(|policy| policy != "always");
-        if !stopped.is_empty() && !has_run_elsewhere && syncs_later {
+        if !ran_on_another_node && syncs_later {
             return true;
         }
     }
     false
 }
 
-/// For a check that all writes are lost.
+/// Adds a caveat to a check that all writes are lost, if a snapshot would have kept older writes.
 pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
-    let Some(run) = world.engine.run.clone().filter(|_| !world.grounds.data_was_deleted) else {
+    let Some(run) = world.engine.run.clone() else { return };
+    if world.grounds.data_was_deleted {
         return;
-    };
+    }
+
     let observation = run.observation.borrow();
     let has_same_pod = observation.before.view.redis().any(|(old, _)| old.uid == run.master().uid);
-    let event = observation.event.unwrap_or(if has_same_pod {
-        Event::ContainerKilled
-    } else {
-        Event::PodForceDeleted
-    });
+    let event = match observation.event {
+        Some(event) => event,
+        None if has_same_pod => Event::ContainerKilled,
+        None => Event::PodForceDeleted,
+    };
     if observation.shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
         let reason = "the fault came before a save rule took a snapshot; older writes would \
                       survive on the volume";
@@ -232,18 +245,22 @@ pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
     }
 }
 
+/// Whether the shard persists only by snapshots, and an existing one would survive this event,
+/// which gives Redis no chance to save.
 fn would_keep_a_snapshot(shard: &Shard, event: Event) -> bool {
     let persistence = &shard.persistence;
     let is_on_volume =
         persistence.storage != Storage::BesideClaim && !persistence.has_misplaced_volume;
-    let with_file = Persistence { append_only: true, ..persistence.clone() };
+    // A snapshot survives wherever an append-only file would.
+    let with_append_only = Persistence { append_only: true, ..persistence.clone() };
     let keeps_files =
-        persistence.source.is_some() || is_on_volume && with_file.promise(event).is_some();
+        persistence.source.is_some() || (is_on_volume && with_append_only.promise(event).is_some());
     let has_only_snapshots = persistence.snapshots && !persistence.append_only;
     has_only_snapshots && keeps_files && !event.spec().graceful
 }
 
-/// For a check of recovery: the run starts a Compose service again that Docker would leave stopped.
+/// Adds a caveat to a check of recovery if the run restarted a Compose service that Docker would
+/// leave stopped.
 pub(super) fn qualify_restart_without_policy(world: &mut World, run: &Run) -> Step {
     let observation = run.observation.borrow();
     let Some(fault) = observation.faults.last() else { return Ok(()) };
@@ -253,10 +270,11 @@ pub(super) fn qualify_restart_without_policy(world: &mut World, run: &Run) -> St
         .view()
         .redis()
         .any(|(member, _)| member.restarts > 0 && fault.pods.contains(&member.pod));
-    if has_restarted
-        && !was_started_on_purpose
-        && world.stage.redis_object()?.missing_restart_policy().is_some()
-    {
+    if !has_restarted || was_started_on_purpose {
+        return Ok(());
+    }
+
+    if world.stage.redis_object()?.missing_restart_policy().is_some() {
         qualify(
             world,
             "restarted by the test",

@@ -1,5 +1,8 @@
 //! Steps that inject and heal faults through the scenario's run, and the record of what each step
 //! did.
+//!
+//! The "run" ([`Run`]) polls Redis and its Sentinels throughout a scenario, and injects the faults
+//! that hit them. A "lasting" fault, such as a freeze, stays in effect until a step heals it.
 
 mod apart;
 mod eviction;
@@ -44,7 +47,7 @@ impl From<FaultError> for Failure {
         match error {
             FaultError::Target(error) => error.into(),
             FaultError::Traffic(error) => error.into(),
-            // Manifests that keep a pod from being evicted promise nothing about its eviction.
+            // Manifests that keep a pod from being evicted guarantee nothing about its eviction.
             FaultError::Kept(reason) => {
                 Self::skipped(format!("the manifests keep the pod where it is: {reason}"))
             }
@@ -54,29 +57,32 @@ impl From<FaultError> for Failure {
 }
 
 impl World {
-    /// Lets `inject` break a steady deployment. `like` is the event that decides which loss the
-    /// manifests allow.
+    /// Waits until the deployment is steady, calls `inject`, and records the faults that it caused.
+    /// `similar_event` decides which data loss the manifests allow.
     pub(crate) async fn inject_with<T>(
         &mut self,
-        like: Option<survival::Event>,
+        similar_event: Option<survival::Event>,
         inject: impl AsyncFnOnce(&Run) -> Step<T>,
     ) -> Step<T> {
         let run = self.steady_run().await?;
         Box::pin(workers::watch_listeners(self)).await?;
         self.age_writes(&run).await?;
         Box::pin(self.write_past_the_backup(&run)).await?;
-        run.prepare_fault(like).await?;
+        run.prepare_fault(similar_event).await?;
+
         self.record_faults(&run);
         record::keep_last_recovery(self, &run);
-        if like.is_some_and(|event| event.spec().graceful) {
+        if similar_event.is_some_and(|event| event.spec().graceful) {
             self.stage.assumed.touch(Topic::Stop);
         }
         self.engine.is_after_event = false;
+
         let result = inject(&run).await;
         self.record_faults(&run);
         result
     }
 
+    /// Ends the lasting faults of the run, and starts the workloads that steps have stopped.
     pub(super) async fn heal(&mut self) -> Step {
         let run = self.run().await?;
         a_fault_is_healed(self, "the fault is healed");
@@ -89,84 +95,105 @@ impl World {
     }
 }
 
+/// Injects a fault into Redis or its Sentinels, and reports where it differed from a real one.
 pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultKind) -> Step {
-    // The built-in documents are about Kubernetes, and ask for no restart policy.
-    let follows_policy = !world.stage.case.is_built_in();
-    let mut stays_down = false;
-    let inject = async |run: &Run| {
-        if matches!(victim, Victim::Redis | Victim::Master)
-            && run.has_faults()
-            && !run.has_lasting_fault()
-        {
-            run.await_masters(None).await?;
-        }
-        let victims = run.choose(victim).await?;
-        stays_down = follows_policy && Box::pin(run.end_without_restart(kind, &victims)).await?;
-        if !stays_down {
-            Box::pin(run.inject_fault(kind, &victims)).await?;
-        }
-        Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
-    };
-    // The built-in documents expect that the pod stays away. A team's scenario may be about the
-    // operator that replaces it.
-    if kind == FaultKind::Stop
-        && world.stage.case.is_built_in()
-        && world.stage.redis_object()?.made_for().is_some()
-    {
-        return Err(Failure::skipped(
-            "an operator would replace the stopped pod; test its failover with `verify PATH \
-             --event failover`",
-        ));
-    }
+    let is_built_in = world.stage.case.is_built_in();
+    let mut similar_kind = kind;
     if kind == FaultKind::Stop {
+        // The built-in documents expect that the pod stays away. A team's scenario may be about the
+        // operator that replaces it.
+        if is_built_in && world.stage.redis_object()?.made_for().is_some() {
+            return Err(Failure::skipped(
+                "an operator would replace the stopped pod; test its failover with `verify PATH \
+                 --event failover`",
+            ));
+        }
         world.stage.assumed.touch(Topic::Stop);
+        // A Compose service that is stopped keeps its container.
+        if world.stage.redis()?.of_compose {
+            similar_kind = FaultKind::Kill;
+        }
     }
-    // A Compose service that is stopped keeps its container.
-    let like = if kind == FaultKind::Stop && world.stage.redis()?.of_compose {
-        FaultKind::Kill
-    } else {
-        kind
-    };
-    let (outlived_grace, was_graceful) = world.inject_with(Some(like.event()), inject).await?;
-    if was_graceful {
+
+    // The built-in documents are about Kubernetes, and ask for no restart policy.
+    let follows_restart_policy = !is_built_in;
+    let inject = async |run: &Run| hit_victims(run, victim, kind, follows_restart_policy).await;
+    let outcome = world.inject_with(Some(similar_kind.event()), inject).await?;
+
+    if outcome.was_graceful {
         world.not_asked(
             "a crash".into(),
             "was not tested: this cluster can only end the pod gracefully",
         );
     }
-    if outlived_grace {
+    if outcome.outlived_grace {
         world.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
     }
-    // A team's promise of recovery depends on its restart policy.
-    let needs_restart =
-        matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode)
-            && follows_policy
-            && !stays_down;
-    match world.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
-        Some(place) => world.warn(
-            Failure::violated_at(
-                place,
-                "the test starts Redis again, and Docker may not; set `restart: unless-stopped`",
-            )
-            .titled("without a restart policy, Docker may not start Redis again"),
-        ),
-        None => Ok(()),
+
+    // A team's guarantee of recovery depends on its restart policy.
+    let ends_process = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode);
+    let needs_restart = ends_process && follows_restart_policy && !outcome.stays_down;
+    let missing_policy = world.stage.redis_object()?.missing_restart_policy();
+    if needs_restart && let Some(place) = missing_policy {
+        let message =
+            "the test starts Redis again, and Docker may not; set `restart: unless-stopped`";
+        let warning = Failure::violated_at(place, message)
+            .titled("without a restart policy, Docker may not start Redis again");
+        return world.warn(warning);
     }
+    Ok(())
 }
 
-/// The report shows this limit beside the time that recovery took.
+/// How the victims of a fault reacted.
+struct InjectionOutcome {
+    /// They are Compose containers that their restart policy leaves stopped.
+    stays_down: bool,
+    /// SIGTERM did not stop them within the grace period.
+    outlived_grace: bool,
+    /// The fault was meant as a crash, but the target could only end the pods gracefully.
+    was_graceful: bool,
+}
+
+async fn hit_victims(
+    run: &Run,
+    victim: Victim,
+    kind: FaultKind,
+    follows_restart_policy: bool,
+) -> Step<InjectionOutcome> {
+    let may_be_recovering = run.has_faults() && !run.has_lasting_fault();
+    if matches!(victim, Victim::Redis | Victim::Master) && may_be_recovering {
+        run.await_masters(None).await?;
+    }
+
+    let victims = run.choose(victim).await?;
+    let stays_down =
+        follows_restart_policy && Box::pin(run.end_without_restart(kind, &victims)).await?;
+    if !stays_down {
+        Box::pin(run.inject_fault(kind, &victims)).await?;
+    }
+
+    Ok(InjectionOutcome {
+        stays_down,
+        outlived_grace: run.update_fault(|fault| fault.outlived_grace),
+        was_graceful: run.update_fault(|fault| fault.was_graceful),
+    })
+}
+
+/// Records how long recovery may take, which the report shows beside the time that it took.
+/// `source` says where the limit comes from, such as `the document`.
 fn recovery_is_due(
     world: &mut World,
     since: Instant,
-    time: Duration,
-    by: &str,
+    limit: Duration,
+    source: &str,
     place: Option<Place>,
 ) {
     let from = world.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
-    world.fault.limit =
-        Some(Limit { span: Span { from, until: from + time }, by: by.to_owned(), place });
+    let span = Span { from, until: from + limit };
+    world.fault.limit = Some(Limit { span, by: source.to_owned(), place });
 }
 
+/// Returns when the last fault took effect or was healed. Fails if there was no fault.
 fn fault_began(world: &World) -> Step<Instant> {
     world.fault.began().ok_or_else(|| Failure::broken("no earlier step injected a fault"))
 }
@@ -176,8 +203,11 @@ declare!(a_victim_is_hit: InjectsFault);
 /// isolated stays so until it is healed.
 #[when(expr = "{victim} is {fault}")]
 async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words::Fault) -> Step {
-    let is_total = (victim.0, fault.0) == (Victim::Redis, FaultKind::Isolate);
-    inject_fault(world, victim.0, if is_total { FaultKind::Disconnect } else { fault.0 }).await
+    let kind = match (victim.0, fault.0) {
+        (Victim::Redis, FaultKind::Isolate) => FaultKind::Disconnect,
+        (_, kind) => kind,
+    };
+    inject_fault(world, victim.0, kind).await
 }
 
 declare!(redis_refuses_connections: InjectsFault, Lasts);

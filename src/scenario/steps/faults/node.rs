@@ -4,7 +4,9 @@ use crate::{
     base::wait::{Look, Until},
     manifest::json,
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World, faults::inject_fault, redis::sentinels, words},
+    scenario::steps::{
+        Failure, Step, World, faults::inject_fault, redis::sentinels, stage::workload::Redis, words,
+    },
     survival,
     survival::{
         Event, fault,
@@ -12,21 +14,25 @@ use crate::{
         run::{FaultKind, Run},
         view::{Member, State},
     },
+    targets::{ContainerRef, Process, Target},
 };
 use cucumber::{then, when};
 use std::time::Duration;
 
-/// The Redis that the last fault hit, as it was before.
+/// How long the process of Redis may outlive the restart of the whole cluster.
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns the Redis that the last fault hit, as it was before that fault.
 pub(super) fn last_victim(run: &Run) -> Step<Member> {
+    find_last_victim(run)
+        .ok_or_else(|| Failure::broken("no earlier step injected a fault into a Redis"))
+}
+
+fn find_last_victim(run: &Run) -> Option<Member> {
     let observation = run.observation.borrow();
-    let victim = observation.faults.last().and_then(|fault| {
-        observation
-            .view_before(fault)?
-            .members
-            .iter()
-            .find(|member| !member.is_sentinel && fault.pods.contains(&member.pod))
-    });
-    victim.cloned().ok_or_else(|| Failure::broken("no earlier step injected a fault into a Redis"))
+    let fault = observation.faults.last()?;
+    let members = &observation.view_before(fault)?.members;
+    members.iter().find(|member| !member.is_sentinel && fault.pods.contains(&member.pod)).cloned()
 }
 
 declare!(the_node_is_lost: InjectsFault, NeedsNodes, DisturbsCluster);
@@ -45,7 +51,8 @@ async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
 }
 
 fn require_evictable_pods(world: &World) -> Step {
-    if world.stage.redis().map(|redis| redis.workload.kind == "DaemonSet" || redis.of_compose)? {
+    let redis = world.stage.redis()?;
+    if redis.workload.kind == "DaemonSet" || redis.of_compose {
         return Err(Failure::skipped("a drain evicts neither a DaemonSet nor a Compose service"));
     }
     Ok(())
@@ -55,58 +62,63 @@ fn require_evictable_pods(world: &World) -> Step {
 /// may be no new pod yet.
 #[then("the new pod is Pending because its volume is on another node")]
 async fn the_replacement_is_pending(world: &mut World) -> Step {
-    let (run, redis) = (world.run().await?, world.stage.redis()?);
+    let run = world.run().await?;
+    let redis = world.stage.redis()?;
     let old = last_victim(&run)?;
     let has_claim = json::list(&run.deployment.pod(&old).json, "/spec/volumes")
         .iter()
         .any(|volume| volume["persistentVolumeClaim"].is_object());
     if !has_claim && !redis.role.data.volume.outlives_the_pod() {
-        let seen = format!(
+        let message = format!(
             "{} keeps its data on no volume that outlives the pod, so no volume holds up a new pod",
             old.pod
         );
-        return Err(Failure::violated_at(redis.role.data.place.clone(), seen)
-            .titled("the volume of Redis is not bound to its node"));
+        return Err(volume_not_bound(&redis, &message));
     }
 
-    let poll = || async {
-        let view = run.poll().await?;
-        for member in view.members.iter().filter(|member| member.workload == old.workload) {
-            match &member.state {
-                State::Unschedulable(why) if why.contains("node affinity") => {
-                    return Ok(Look::Ready(why.clone()));
-                }
-                // A StatefulSet makes no second pod of a name before it knows that the first one
-                // has ended.
-                _ if member.uid == old.uid
-                    && member.terminating
-                    && redis.workload.kind == "StatefulSet" =>
-                {
-                    return Ok(Look::Ready(format!(
-                        "{} is Terminating, and is not replaced before {} returns",
-                        old.pod, old.node
-                    )));
-                }
-                State::Redis(_) if member.uid != old.uid && member.ready => {
-                    let seen = format!(
-                        "{} is ready on {}: its volume is not bound to the node that it had",
-                        member.pod, member.node
-                    );
-                    return Err(Failure::violated_at(redis.role.data.place.clone(), seen)
-                        .titled("the volume of Redis is not bound to its node"));
-                }
-                _ => {}
-            }
-        }
-        Ok(Look::NotYet(view.to_string()))
-    };
-    let limit = fault::toleration(&run.deployment.pod(&old).json)
-        + NODE_MONITOR
-        + world.stage.default_timeout();
-    let what = format!("a pod of {} that waits for a volume on {}", redis.workload, old.node);
-    let reason = Until::within(limit).on(run.target().changes()).met(what, poll).await?;
+    let toleration = fault::toleration(&run.deployment.pod(&old).json);
+    let limit = toleration + NODE_MONITOR + world.stage.default_timeout();
+    let goal = format!("a pod of {} that waits for a volume on {}", redis.workload, old.node);
+    let wait = Until::within(limit).on(run.target().changes());
+    let reason = wait.met(goal, || poll_replacement(&run, &redis, &old)).await?;
     world.stage.note(format!("while the node is gone: {reason}"));
     Ok(())
+}
+
+/// Polls once for the reason why the old pod is not replaced. Fails if a new pod is ready.
+async fn poll_replacement(run: &Run, redis: &Redis, old: &Member) -> Step<Look<String>> {
+    let view = run.poll().await?;
+    for member in view.members.iter().filter(|member| member.workload == old.workload) {
+        if let State::Unschedulable(reason) = &member.state
+            && reason.contains("node affinity")
+        {
+            return Ok(Look::Ready(reason.clone()));
+        }
+
+        // A StatefulSet creates no second pod of a name before it knows that the first one has
+        // ended.
+        let is_old_pod = member.uid == old.uid;
+        if is_old_pod && member.terminating && redis.workload.kind == "StatefulSet" {
+            return Ok(Look::Ready(format!(
+                "{} is Terminating, and is not replaced before {} returns",
+                old.pod, old.node
+            )));
+        }
+
+        if !is_old_pod && member.ready && matches!(member.state, State::Redis(_)) {
+            let message = format!(
+                "{} is ready on {}: its volume is not bound to the node that it had",
+                member.pod, member.node
+            );
+            return Err(volume_not_bound(redis, &message));
+        }
+    }
+    Ok(Look::NotYet(view.to_string()))
+}
+
+fn volume_not_bound(redis: &Redis, message: &str) -> Failure {
+    Failure::violated_at(redis.role.data.place.clone(), message)
+        .titled("the volume of Redis is not bound to its node")
 }
 
 declare!(the_nodes_are_drained: InjectsFault, NeedsNodes, DisturbsCluster);
@@ -115,28 +127,32 @@ declare!(the_nodes_are_drained: InjectsFault, NeedsNodes, DisturbsCluster);
 #[when("the nodes that run Redis are drained, one after the other")]
 async fn the_nodes_are_drained(world: &mut World) -> Step {
     require_evictable_pods(world)?;
-    // The pod before must be ready first.
+    // A disruption budget may block a drain until the pod of the previous one is ready again.
     let limit = world.stage.start_limit()?;
-    let drain = async |run: &Run| {
-        for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
-            match run.drain(member, limit).await {
-                Err(survival::Error::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
-                    return Err(Failure::violated(format!(
-                        "the drain of {} does not end: {error}",
-                        member.node
-                    ))
-                    .titled(&format!("the drain of {} does not end", member.node)));
-                }
-                drained => drained?,
-            }
-            // The pod waits for its volume, which is on that node.
-            run.heal().await?;
-        }
-        Ok(())
-    };
+    let drain = async |run: &Run| drain_each_node(run, limit).await;
     world.inject_with(Some(Event::NodeDrained), drain).await?;
+
     world.redis_becomes_ready(None).await?;
     sentinels::settled(world).await.map(drop)
+}
+
+/// Drains and reopens the node of each Redis. `limit` is how long a budget may block an eviction.
+async fn drain_each_node(run: &Run, limit: Duration) -> Step {
+    for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
+        match run.drain(member, limit).await {
+            Err(survival::Error::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
+                let node = &member.node;
+                return Err(Failure::violated(format!(
+                    "the drain of {node} does not end: {error}"
+                ))
+                .titled(&format!("the drain of {node} does not end")));
+            }
+            result => result?,
+        }
+        // The pod waits for its volume, which is on that node.
+        run.heal().await?;
+    }
+    Ok(())
 }
 
 declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);
@@ -144,25 +160,35 @@ declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);
 /// writing before.
 #[when("the whole cluster is stopped and started")]
 async fn the_whole_cluster_is_restarted(world: &mut World) -> Step {
-    let restart = async |run: &Run| {
-        let (target, container) = (run.target(), run.deployment.container(&run.master()));
-        let before = target.process(&container).await?;
-        run.stop_clients().await?;
-        run.begin_fault(&run.view().members, "is stopped with the whole cluster");
-        target.restart_everything().await?;
-        run.tracker.borrow_mut().record_healing();
-        let poll = || async {
-            Ok(match target.process(&container).await {
-                Ok(now) if now == before => Look::NotYet("the same process runs".into()),
-                _ => Look::Ready(()),
-            })
-        };
-        let stopped = Until::within(Duration::from_secs(120))
-            .on(target.changes())
-            .met::<_, FaultError, _>("Redis to stop", poll);
-        Ok(stopped.await?)
-    };
-    world.inject_with(Some(Event::PodForceDeleted), restart).await?;
+    world.inject_with(Some(Event::PodForceDeleted), restart_cluster).await?;
+    // The client pod was stopped too.
     world.data.client = None;
     Ok(())
+}
+
+/// Restarts everything, and waits until the master's old process is gone.
+async fn restart_cluster(run: &Run) -> Step {
+    let target = run.target();
+    let container = run.deployment.container(&run.master());
+    let old_process = target.process(&container).await?;
+
+    run.stop_clients().await?;
+    run.begin_fault(&run.view().members, "is stopped with the whole cluster");
+    target.restart_everything().await?;
+    run.tracker.borrow_mut().record_healing();
+
+    let wait = Until::within(STOP_TIMEOUT).on(target.changes());
+    Ok(wait.met("Redis to stop", || poll_process_end(target, &container, &old_process)).await?)
+}
+
+/// The error is a [`FaultError`], so that a timeout is inconclusive and no violation.
+async fn poll_process_end(
+    target: &dyn Target,
+    container: &ContainerRef,
+    old_process: &Process,
+) -> Result<Look<()>, FaultError> {
+    Ok(match target.process(container).await {
+        Ok(process) if process == *old_process => Look::NotYet("the same process runs".into()),
+        _ => Look::Ready(()),
+    })
 }

@@ -12,7 +12,7 @@ use crate::{
     survival::{
         Event,
         run::{Run, Victim},
-        traffic::{Answer, NOBODYS},
+        traffic::{Answer, Endpoint, NOBODYS},
         view::Member,
     },
     targets::{Link, Loss},
@@ -23,24 +23,33 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Makes the links among the pods of the chosen members lose packets. The first two of them show
-/// that it does.
-async fn cut_among(
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Injects packet loss between the pods of the members that `choose` returns. `description` follows
+/// their names in reports, such as `is cut off from the other`.
+async fn inject_packet_loss(
     world: &mut World,
     loss: Loss,
-    verb: &str,
+    description: &str,
     choose: impl AsyncFnOnce(&Run) -> Step<Vec<Member>>,
 ) -> Step {
-    let cut = async |run: &Run| {
+    let inject = async |run: &Run| {
         let members = choose(run).await?;
-        let other = members.iter().find(|member| member.uid != members[0].uid);
-        let other = other
-            .ok_or_else(|| Failure::skipped(format!("this step needs two pods: {}", run.view())))?;
-        let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
-        run.begin_fault(&members, verb);
-        Ok(run.cut(&[], links, loss, Some(run.witness(&members[0], other)?)).await?)
+        cut_links(run, &members, loss, description).await
     };
-    world.inject_with(Some(Event::MasterIsolated), cut).await
+    world.inject_with(Some(Event::MasterIsolated), inject).await
+}
+
+async fn cut_links(run: &Run, members: &[Member], loss: Loss, description: &str) -> Step {
+    let Some(in_second_pod) = members.iter().find(|member| member.uid != members[0].uid) else {
+        return Err(Failure::skipped(format!("this step needs two pods: {}", run.view())));
+    };
+    let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
+    run.begin_fault(members, description);
+
+    // The link between the first two pods proves that packets are lost.
+    let witness = run.witness(&members[0], in_second_pod)?;
+    Ok(run.cut(&[], links, loss, Some(witness)).await?)
 }
 
 declare!(the_sentinels_are_cut_off: InjectsFault);
@@ -48,19 +57,23 @@ declare!(the_sentinels_are_cut_off: InjectsFault);
 #[when("the Sentinels are cut off from each other")]
 async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
     sentinels::monitor(world).await?;
-    let (roles, redis) = (world.stage.roles()?, world.stage.redis()?);
-    // The master then counts as down before anything happens to it.
+    let roles = world.stage.roles()?;
+    let redis = world.stage.redis()?;
+
+    // If Sentinels run in the pods of Redis, the master counts as down before anything happens to
+    // it.
     let shares_pods =
         roles.sentinels.iter().any(|sentinel| sentinel.server.id.workload == redis.workload);
-    let verb = if shares_pods {
+    let description = if shares_pods {
         "is cut off, which also hides the master from the other Sentinels"
     } else {
         "is cut off from the other Sentinels"
     };
-    let sentinels = async |run: &Run| {
+
+    let choose_sentinels = async |run: &Run| {
         Ok(run.view().members.into_iter().filter(|member| member.is_sentinel).collect())
     };
-    cut_among(world, Loss::Every, verb, sentinels).await
+    inject_packet_loss(world, Loss::Every, description, choose_sentinels).await
 }
 
 declare!(packets_are_lost: InjectsFault);
@@ -70,10 +83,8 @@ async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
     let loss = NonZeroU16::new(packets)
         .map(Loss::OneIn)
         .ok_or_else(|| Failure::broken("there is no packet in 0"))?;
-    cut_among(world, loss, &format!("loses one packet in {packets}"), async |run: &Run| {
-        Ok(run.view().members)
-    })
-    .await
+    let description = format!("loses one packet in {packets}");
+    inject_packet_loss(world, loss, &description, async |run: &Run| Ok(run.view().members)).await
 }
 
 declare!(one_sentinel_is_cut_off: InjectsFault);
@@ -82,10 +93,10 @@ declare!(one_sentinel_is_cut_off: InjectsFault);
 #[when("one Sentinel is cut off from the healthy master")]
 async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
     sentinels::monitor(world).await?;
-    let pair = async |run: &Run| {
+    let choose_pair = async |run: &Run| {
         Ok([run.choose(Victim::Sentinel).await?, run.choose(Victim::Master).await?].concat())
     };
-    cut_among(world, Loss::Every, "is cut off from the other", pair).await
+    inject_packet_loss(world, Loss::Every, "is cut off from the other", choose_pair).await
 }
 
 /// The isolated master must refuse writes after `min-replicas-max-lag` and at most 4 more seconds.
@@ -93,30 +104,23 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
 /// Fix with `min-replicas-max-lag 0`: Set `min-replicas-max-lag` to a few seconds.
 #[then("the isolated master refuses writes after min-replicas-max-lag")]
 async fn it_stops_acknowledging(world: &mut World) -> Step {
-    let (run, began) = (world.run().await?, fault_began(world)?);
+    let run = world.run().await?;
+    let began = fault_began(world)?;
     let old = old_master(&run)?;
     let endpoint = run.deployment.endpoint(&old)?;
-    let poll = || async {
-        // The key does not exist, so this write changes nothing.
-        let reply = run.deployment.client.command(&endpoint, &["UNLINK", NOBODYS]).await?;
-        Ok(match &reply.answer {
-            Answer::Refused(why)
-                if why.starts_with("NOREPLICAS") || why.starts_with("READONLY") =>
-            {
-                Look::Ready(why.clone())
-            }
-            Answer::Value(_) => Look::NotYet("it acknowledges them".into()),
-            _ => Look::NotYet(reply.to_string()),
-        })
+
+    let limit = alone_at_most(&run).saturating_sub(began.elapsed());
+    let wait = Until::within(limit).every(POLL_INTERVAL);
+    let goal = format!("{} to refuse writes", old.pod);
+    let refusal = match wait.met(goal, || poll_write_refusal(&run, &endpoint)).await {
+        Ok(refusal) => refusal,
+        Err(failure) => {
+            return Err(failure
+                .titled("the isolated master keeps accepting writes")
+                .pointing_to(world.stage.place_of_setting(&["min-replicas-to-write"])));
+        }
     };
-    let wait = Until::within(alone_at_most(&run).saturating_sub(began.elapsed()))
-        .every(Duration::from_millis(100));
-    let refusal = wait.met::<_, Failure, _>(format!("{} to refuse writes", old.pod), poll).await;
-    let refusal = refusal.map_err(|failure| {
-        failure
-            .titled("the isolated master keeps accepting writes")
-            .pointing_to(world.stage.place_of_setting(&["min-replicas-to-write"]))
-    })?;
+
     world.data.refusing_since = Some(Instant::now());
     world.stage.note(format!(
         "{} refused writes {:.1} s after it was cut off ({refusal})",
@@ -126,28 +130,47 @@ async fn it_stops_acknowledging(world: &mut World) -> Step {
     Ok(())
 }
 
+/// Tries one write. Is ready with the error once Redis refuses it as an isolated master or as a
+/// replica.
+async fn poll_write_refusal(run: &Run, endpoint: &Endpoint) -> Step<Look<String>> {
+    // The key does not exist, so this write changes nothing.
+    let reply = run.deployment.client.command(endpoint, &["UNLINK", NOBODYS]).await?;
+    Ok(match &reply.answer {
+        Answer::Refused(error)
+            if error.starts_with("NOREPLICAS") || error.starts_with("READONLY") =>
+        {
+            Look::Ready(error.clone())
+        }
+        Answer::Value(_) => Look::NotYet("it acknowledges them".into()),
+        _ => Look::NotYet(reply.to_string()),
+    })
+}
+
 /// Looks back at the whole failover. Fails if two masters accepted writes at the same time for
 /// longer than this. Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a
 /// `min-replicas-max-lag` of less than {1} seconds. Fix otherwise: Set `min-replicas-max-lag` to a
 /// shorter time, above 0.
 #[then(expr = "two masters accepted writes at the same time for at most {int} seconds")]
 async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
-    let seen = roles_over_time(world.run().await?.as_ref()).await?;
-    if seen.masters().len() < 2 {
-        return Err(Failure::broken(format!("no other master was seen than {:?}", seen.masters())));
+    let roles = roles_over_time(world.run().await?.as_ref()).await?;
+    let masters = roles.masters();
+    if masters.len() < 2 {
+        return Err(Failure::broken(format!("no other master was seen than {masters:?}")));
     }
-    let Some(two) = seen.two_writable() else {
-        world.stage.note(format!("one after the other took writes: {}", seen.masters().join(", ")));
+    let Some(overlap) = roles.two_writable() else {
+        world.stage.note(format!("one after the other took writes: {}", masters.join(", ")));
         return Ok(());
     };
-    let [one, other] = two.servers;
-    let words = format!("{one} and {other} both took writes for {} ms", two.time().as_millis());
-    if two.time() > Duration::from_secs(seconds) {
-        return Err(Failure::violated(words).pointing_to(
-            world.stage.place_of_setting(&["min-replicas-max-lag", "min-replicas-to-write"]),
-        ));
+
+    let [first, second] = overlap.servers;
+    let message =
+        format!("{first} and {second} both took writes for {} ms", overlap.time().as_millis());
+    if overlap.time() > Duration::from_secs(seconds) {
+        let place =
+            world.stage.place_of_setting(&["min-replicas-max-lag", "min-replicas-to-write"]);
+        return Err(Failure::violated(message).pointing_to(place));
     }
-    world.stage.note(words);
+    world.stage.note(message);
     Ok(())
 }
 

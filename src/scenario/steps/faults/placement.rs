@@ -1,4 +1,4 @@
-//! Steps about where the Redis of a set run, and on which volumes.
+//! Steps about which nodes the Redis pods run on, and which PersistentVolumeClaims hold their data.
 
 use super::apart::Separation;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
         wait::{Look, Until},
     },
     manifest::{
-        ObjectKey, Quantity, json,
+        Object, ObjectKey, Place, Quantity, json,
         selector::{is_spread, spreading_terms},
     },
     plan::spec::declare,
@@ -29,6 +29,8 @@ use std::{
     time::Duration,
 };
 
+const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Reads from the cluster on which node each Redis pod runs. The tick says so if the manifests do
 /// not require different nodes. Fix without `/affinity/podAntiAffinity`: Add a required
 /// `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`. Fix with
@@ -41,23 +43,19 @@ async fn no_two_on_the_same_node(world: &mut World) -> Step {
         return Err(Failure::skipped("Compose has no nodes: it runs all services on one machine"));
     }
 
-    let mut nodes: BTreeMap<String, String> = BTreeMap::new();
-    let mut failures = Vec::new();
-    let (mut pods, target) = (world.stage.redis_pods().await?, world.stage.target().await?);
+    let mut pods = world.stage.redis_pods().await?;
+    let target = world.stage.target().await?;
     for workload in world.other_redis()? {
-        pods.extend(
-            pods_of(target.as_ref(), &workload)
-                .await?
-                .into_iter()
-                .filter(|pod| !is_terminating(pod)),
-        );
+        let other_pods = pods_of(target.as_ref(), &workload).await?;
+        pods.extend(other_pods.into_iter().filter(|pod| !is_terminating(pod)));
     }
+
+    let mut pod_by_node = BTreeMap::new();
+    let mut failures = Vec::new();
     for pod in pods.iter().filter(|pod| json::has(pod, "/spec/nodeName")) {
-        let (node, name) = (
-            json::text(pod, "/spec/nodeName").to_owned(),
-            json::text(pod, "/metadata/name").to_owned(),
-        );
-        if let Some(other) = nodes.insert(node.clone(), name.clone()) {
+        let node = json::text(pod, "/spec/nodeName");
+        let name = json::text(pod, "/metadata/name");
+        if let Some(other) = pod_by_node.insert(node, name) {
             failures.push(
                 Failure::violated(format!("{other} and {name} both run on {node}"))
                     .pointing_to(world.stage.place_of_affinity()),
@@ -65,22 +63,21 @@ async fn no_two_on_the_same_node(world: &mut World) -> Step {
         }
     }
     Failure::all(failures)?;
-    world.premise(Premise::AtLeastOne("second Redis pod"), nodes.len() > 1);
-    world.stage.note(format!("{} Redis on as many nodes", nodes.len()));
+
+    world.premise(Premise::AtLeastOne("second Redis pod"), pod_by_node.len() > 1);
+    world.stage.note(format!("{} Redis on as many nodes", pod_by_node.len()));
     let separation = Separation::of_all(world.stage.set()?.as_ref(), &pods);
-    state_separation(world, separation);
+    add_separation_caveat(world, separation);
     Ok(())
 }
 
-fn state_separation(world: &mut World, separation: Separation) {
+/// Adds a caveat unless the manifests require the pods to run on different nodes.
+fn add_separation_caveat(world: &mut World, separation: Separation) {
     match separation {
         Separation::Required => {}
         Separation::Preference => {
-            caveat::add(
-                world,
-                "apart while enough nodes are free",
-                "no required anti-affinity keeps the Redis pods apart",
-            );
+            let reason = "no required anti-affinity keeps the Redis pods apart";
+            caveat::add(world, "apart while enough nodes are free", reason);
         }
         Separation::NodeLabel(key) => {
             let reason = format!(
@@ -90,11 +87,8 @@ fn state_separation(world: &mut World, separation: Separation) {
             caveat::add(world, format!("if the nodes differ in the label {key}"), reason);
         }
         Separation::Chance => {
-            caveat::add(
-                world,
-                "apart by chance",
-                "no anti-affinity selects the other Redis pods, so two may share a node",
-            );
+            let reason = "no anti-affinity selects the other Redis pods, so two may share a node";
+            caveat::add(world, "apart by chance", reason);
         }
     }
 }
@@ -106,7 +100,8 @@ fn state_separation(world: &mut World, separation: Separation) {
 #[then("the manifests ask to spread the Redis pods")]
 async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
     world.asks_one_workload()?;
-    let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
+    let object = world.stage.redis_object()?;
+    let redis = world.stage.redis()?;
     let place = world.stage.place_of_affinity();
     let Some(mut pod) = object.at(&redis.template).filter(|pod| is_spread(pod)).cloned() else {
         return Err(
@@ -114,25 +109,30 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
         );
     };
 
+    // The pods are copies of one template, so the rule must select the template itself.
     let namespace = object.namespace();
     pod["metadata"]["namespace"] = namespace.into();
     let set = world.stage.written()?;
     match Separation::asked_by(&set, &pod, &pod) {
         Separation::Required | Separation::Preference => {}
-        label @ Separation::NodeLabel(_) => state_separation(world, label),
+        label @ Separation::NodeLabel(_) => add_separation_caveat(world, label),
         Separation::Chance => {
-            let lacks_labels = set.of_kind("Namespace").all(|written| written.name() != namespace)
-                && spreading_terms(&pod).any(|term| !term["namespaceSelector"].is_null());
-            // Manifests without a namespace may be applied to any.
-            let is_unknown = namespace == "default" || lacks_labels;
-            return Err(Failure::violated(format!(
+            let message = format!(
                 "the anti-affinity is for other namespaces than {namespace}, where Redis runs"
-            ))
-            .pointing_to(place)
-            .fixed_by("Remove `namespaces` and `namespaceSelector` from the anti-affinity.")
-            .unless(
-                is_unknown.then(|| "the manifests do not describe the namespace of Redis".into()),
-            ));
+            );
+            let failure = Failure::violated(message)
+                .pointing_to(place)
+                .fixed_by("Remove `namespaces` and `namespaceSelector` from the anti-affinity.");
+
+            let has_namespace = set.of_kind("Namespace").any(|written| written.name() == namespace);
+            let needs_namespace_labels =
+                spreading_terms(&pod).any(|term| !term["namespaceSelector"].is_null());
+            // Manifests without a namespace may be applied to any.
+            if namespace == "default" || (needs_namespace_labels && !has_namespace) {
+                let doubt = "the manifests do not describe the namespace of Redis";
+                return Err(failure.unless(Some(doubt.into())));
+            }
+            return Err(failure);
         }
     }
     Ok(())
@@ -145,10 +145,8 @@ declare!(a_cluster_with_nodes: NeedsNodes);
 async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
     let target = world.stage.target().await?;
     target.capability(Capability::Nodes(count)).await?;
-    let takes_pods = |node: &&Value| {
-        json::list(node, "/spec/taints").iter().all(|taint| taint["effect"] != "NoSchedule")
-    };
-    let nodes = target.list("Node", None).await?.iter().filter(takes_pods).count();
+
+    let nodes = target.list("Node", None).await?.iter().filter(|node| accepts_pods(node)).count();
     if nodes > count as usize {
         let text = format!(
             "the cluster has {nodes} nodes, not {count}; to use fewer, begin with: When only \
@@ -164,18 +162,26 @@ async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
     Ok(())
 }
 
+fn accepts_pods(node: &Value) -> bool {
+    json::list(node, "/spec/taints").iter().all(|taint| taint["effect"] != "NoSchedule")
+}
+
 declare!(only_so_many_take_pods: NeedsNodes, DisturbsCluster);
 /// Closes all other nodes for new pods, as `kubectl cordon` does. Running pods stay where they are.
 #[when(expr = "only {int} nodes are schedulable")]
 async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
     let target = world.stage.target().await?;
-    target.capability(Capability::Nodes(u32::try_from(count).unwrap_or(u32::MAX) + 1)).await?;
+    let nodes_needed = u32::try_from(count).unwrap_or(u32::MAX) + 1;
+    target.capability(Capability::Nodes(nodes_needed)).await?;
+
     let nodes = target.list("Node", None).await?;
     for node in nodes.iter().filter(|node| node["spec"]["unschedulable"] != true).skip(count) {
         let name = json::text(node, "/metadata/name").to_owned();
         fault::cordon_node(target.as_ref(), &name).await?;
         world.data.cordoned.push(name);
     }
+
+    // If nothing is applied yet, no pod has used the extra nodes.
     if world.stage.applied().is_err() {
         world.stage.assumed.withdraw(Kind::MoreNodes);
     }
@@ -200,22 +206,20 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 /// anti-affinity required.
 #[then("a Redis pod is Pending because of its anti-affinity")]
 async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
-    let waits = await_pending(world, &["anti-affinity", "topology spread"]).await;
-    waits.map_err(|failure| failure.pointing_to(world.stage.place_of_affinity()))
+    let result = await_pending(world, &["anti-affinity", "topology spread"]).await;
+    result.map_err(|failure| failure.pointing_to(world.stage.place_of_affinity()))
 }
 
 /// The pod must be Pending, and an event must name the missing PersistentVolumeClaim.
 #[then("the Redis pod waits for its claim")]
 async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
     let redis = world.stage.redis()?;
-    let missing = || {
-        Failure::violated_at(
-            redis.role.data.place.clone(),
-            format!("Redis mounts no claim at {}", redis.role.data.dir),
-        )
-        .titled("no claim holds the data directory of Redis")
+    let Some(claim) = redis.claim() else {
+        let message = format!("Redis mounts no claim at {}", redis.role.data.dir);
+        return Err(Failure::violated_at(redis.role.data.place.clone(), message)
+            .titled("no claim holds the data directory of Redis"));
     };
-    let claim = redis.claim().ok_or_else(missing)?;
+
     // Without the quotes, the name could be part of another claim's name or of the scheduler's own
     // words.
     await_pending(world, &[format!("\"{claim}\"").as_str()]).await
@@ -224,52 +228,53 @@ async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
 /// Waits for a Redis pod that the scheduler refuses with one of these texts.
 async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
     let redis = world.stage.redis()?;
-    let wanted = redis.role.server.replicas.unwrap_or(1);
-    let poll = async |target: &dyn Target| {
-        let (placed, pending): (Vec<_>, Vec<_>) = pods_of(target, &redis.workload)
-            .await?
-            .into_iter()
-            .partition(|pod| json::has(pod, "/spec/nodeName"));
-        if placed.len() as u64 >= wanted {
-            let nodes: Vec<&str> =
-                placed.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
-            return Err(Failure::violated(format!(
-                "every Redis pod got a node: {}",
-                nodes.join(", ")
-            ))
-            .titled("every Redis pod got a node, expected one to stay Pending"));
-        }
-        let events = target.list("Event", Some(&redis.workload.namespace)).await?;
-        let last: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
-        let refusal =
-            last.iter().find(|event| reasons.iter().any(|reason| event.contains(reason))).cloned();
-        Ok(refusal.map_or_else(
-            || {
-                Look::NotYet(format!(
-                    "{} of {wanted} are on a node; {}",
-                    placed.len(),
-                    last.join("; ")
-                ))
-            },
-            Look::Ready,
-        ))
-    };
-    let what =
+    let goal =
         format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
     let target = world.stage.standing().cloned().ok_or_else(|| {
         Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
     })?;
-    let wait = Until::within(Duration::from_secs(60))
+    let wait = Until::within(PENDING_TIMEOUT)
         .on(target.changes())
-        .met(what, || poll(target.as_ref()));
-    // A StatefulSet creates no further pod while one crashes.
-    let waited = world
+        .met(goal, || poll_pending(target.as_ref(), &redis, reasons));
+
+    // A StatefulSet creates no further pod while one crashes. So a crash ends the wait, and is kept
+    // apart from the wait's own result.
+    let wait_result = world
         .stage
         .while_these_start(std::slice::from_ref(&redis.workload), async { Ok(wait.await) })
-        .await;
-    let refusal = waited.map_err(Failure::blocked)??;
+        .await
+        .map_err(Failure::blocked)?;
+    let refusal = wait_result?;
     world.stage.note(format!("the pod is Pending: {refusal}"));
     Ok(())
+}
+
+/// Polls once for a pod whose last event has one of the texts, and is ready with that event. Fails
+/// if every pod has a node.
+async fn poll_pending(target: &dyn Target, redis: &Redis, reasons: &[&str]) -> Step<Look<String>> {
+    let replicas = redis.role.server.replicas.unwrap_or(1);
+    let pods = pods_of(target, &redis.workload).await?;
+    let (scheduled, pending): (Vec<_>, Vec<_>) =
+        pods.into_iter().partition(|pod| json::has(pod, "/spec/nodeName"));
+    if scheduled.len() as u64 >= replicas {
+        let nodes: Vec<&str> =
+            scheduled.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
+        return Err(Failure::violated(format!("every Redis pod got a node: {}", nodes.join(", ")))
+            .titled("every Redis pod got a node, expected one to stay Pending"));
+    }
+
+    let events = target.list("Event", Some(&redis.workload.namespace)).await?;
+    let last_events: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
+    for event in &last_events {
+        if reasons.iter().any(|reason| event.contains(reason)) {
+            return Ok(Look::Ready(event.clone()));
+        }
+    }
+    Ok(Look::NotYet(format!(
+        "{} of {replicas} are on a node; {}",
+        scheduled.len(),
+        last_events.join("; ")
+    )))
 }
 
 /// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage
@@ -286,90 +291,119 @@ async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step 
     check_claims(world, &size, None).await
 }
 
+/// Checks that each Redis pod has a claim of its own, with this size and class. Remembers the
+/// claims for a later comparison.
 async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Step {
-    let (redis, place) = (world.stage.redis()?, world.stage.place_of_data());
-    let own_claim = format!(
+    let redis = world.stage.redis()?;
+    let place = world.stage.place_of_data();
+    let own_claim_fix = format!(
         "Keep the data on an entry of `volumeClaimTemplates` with `storage: {size}`. A running \
          StatefulSet must be recreated."
     );
-    let mut seen = BTreeSet::new();
+    let no_own_claim = |message: String| {
+        Failure::violated(message).pointing_to(place.clone()).unsafely_fixed_by(&own_claim_fix)
+    };
+
+    let mut claim_ids = BTreeSet::new();
     let mut failures = Vec::new();
     for pod in &world.stage.redis_pods().await? {
-        let name = key_of(pod).name;
+        let pod_name = key_of(pod).name;
         let Some(key) = claim_of(pod, &redis) else {
-            failures.push(
-                Failure::violated(format!("{name} keeps its data on no claim"))
-                    .pointing_to(place.clone())
-                    .unsafely_fixed_by(&own_claim),
-            );
+            failures.push(no_own_claim(format!("{pod_name} keeps its data on no claim")));
             continue;
         };
-        let live = world
-            .stage
-            .target()
-            .await?
-            .get(&key)
-            .await?
-            .ok_or_else(|| Failure::broken(format!("{key} is gone")))?;
-        let asked = Quantity::of(&live["spec"]["resources"]["requests"]["storage"]).ok();
-        if asked != size.parse().ok()
-            || class.is_some_and(|class| live["spec"]["storageClassName"] != class)
-        {
-            let spec = format!(
-                "{} in class {}",
-                json::text(&live, "/spec/resources/requests/storage"),
-                json::text(&live, "/spec/storageClassName")
-            );
+        let target = world.stage.target().await?;
+        let claim =
+            target.get(&key).await?.ok_or_else(|| Failure::broken(format!("{key} is gone")))?;
+
+        if let Some(mismatch) = ClaimMismatch::find(&claim, size, class) {
             let workload = world.stage.redis_object()?;
-            let is_its = |template: &serde_json::Value| {
-                key.name == format!("{}-{name}", json::text(template, "/metadata/name"))
-            };
-            let template = workload
-                .items_at("/spec/volumeClaimTemplates")
-                .find(|(_, template)| is_its(template));
-            let field = if asked == size.parse().ok() {
-                "storageClassName"
-            } else {
-                "resources/requests/storage"
-            };
-            let place = template
-                .map(|(at, _)| workload.place_of(&format!("{at}/spec/{field}")))
-                .or(place.clone());
-            let wrong_size = (asked != size.parse().ok()).then(|| format!("`storage: {size}`"));
-            let wrong_class = class
-                .filter(|class| live["spec"]["storageClassName"] != *class)
-                .map(|class| format!("`storageClassName: {class}`"));
-            let fields: Vec<String> = wrong_size.into_iter().chain(wrong_class).collect();
-            let change = format!(
-                "Give the claim {}. A running StatefulSet must be recreated.",
-                fields.join(" and ")
-            );
-            failures.push(
-                Failure::violated(format!("{} asks for {spec}", key.name))
-                    .titled(&format!(
-                        "the claim {} has another size or access mode than expected",
-                        key.name
-                    ))
-                    .pointing_to(place)
-                    .unsafely_fixed_by(change),
-            );
+            let template_place =
+                place_in_claim_template(&workload, &key.name, &pod_name, mismatch.field);
+            failures.push(mismatch.to_failure(&key.name, template_place.or(place.clone())));
             continue;
         }
-        world
-            .stage
-            .note(format!("the storage class is {}", json::text(&live, "/spec/storageClassName")));
-        if !seen.insert(identity(&live)) {
-            failures.push(
-                Failure::violated(format!("{} is not of {name} alone", key.name))
-                    .pointing_to(place.clone())
-                    .unsafely_fixed_by(&own_claim),
-            );
+
+        let actual_class = json::text(&claim, "/spec/storageClassName");
+        world.stage.note(format!("the storage class is {actual_class}"));
+        let is_shared = !claim_ids.insert(claim_id(&claim));
+        if is_shared {
+            failures.push(no_own_claim(format!("{} is not of {pod_name} alone", key.name)));
         }
     }
     Failure::all(failures)?;
-    world.premise(Premise::AtLeastOne("Redis pod"), !seen.is_empty());
-    world.data.claims = seen;
+
+    world.premise(Premise::AtLeastOne("Redis pod"), !claim_ids.is_empty());
+    world.data.claims = claim_ids;
     world.asks_one_workload()
+}
+
+/// How a claim differs from the expected size and storage class.
+struct ClaimMismatch {
+    /// The size and class that the claim has, such as `1Gi in class standard`.
+    actual: String,
+    /// The path of the first wrong field, below the claim's `spec`.
+    field: &'static str,
+    /// Each wrong field with the value that it needs.
+    corrections: Vec<String>,
+}
+
+impl ClaimMismatch {
+    /// Returns `None` if the claim is as expected. Without a `class`, any class will do.
+    fn find(claim: &Value, size: &str, class: Option<&str>) -> Option<Self> {
+        let actual_size = Quantity::of(&claim["spec"]["resources"]["requests"]["storage"]).ok();
+        let has_wrong_size = actual_size != size.parse().ok();
+
+        let mut corrections = Vec::new();
+        if has_wrong_size {
+            corrections.push(format!("`storage: {size}`"));
+        }
+        if let Some(class) = class
+            && claim["spec"]["storageClassName"] != class
+        {
+            corrections.push(format!("`storageClassName: {class}`"));
+        }
+        if corrections.is_empty() {
+            return None;
+        }
+
+        let actual = format!(
+            "{} in class {}",
+            json::text(claim, "/spec/resources/requests/storage"),
+            json::text(claim, "/spec/storageClassName")
+        );
+        let field = if has_wrong_size { "resources/requests/storage" } else { "storageClassName" };
+        Some(Self { actual, field, corrections })
+    }
+
+    fn to_failure(&self, claim_name: &str, place: Option<Place>) -> Failure {
+        let title = format!("the claim {claim_name} has another size or access mode than expected");
+        let fix = format!(
+            "Give the claim {}. A running StatefulSet must be recreated.",
+            self.corrections.join(" and ")
+        );
+        Failure::violated(format!("{claim_name} asks for {}", self.actual))
+            .titled(&title)
+            .pointing_to(place)
+            .unsafely_fixed_by(fix)
+    }
+}
+
+/// Returns the location of a field in the entry of `volumeClaimTemplates` that the claim was made
+/// from, or `None` if it was made from none.
+fn place_in_claim_template(
+    workload: &Object,
+    claim_name: &str,
+    pod_name: &str,
+    field: &str,
+) -> Option<Place> {
+    for (pointer, template) in workload.items_at("/spec/volumeClaimTemplates") {
+        let template_name = json::text(template, "/metadata/name");
+        if claim_name == format!("{template_name}-{pod_name}") {
+            return Some(workload.place_of(&format!("{pointer}/spec/{field}")));
+        }
+    }
+    None
 }
 
 /// Compares the claims with those of an earlier check. A new claim with the same name does not
@@ -377,26 +411,28 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
 #[then("each Redis has the same claim as before")]
 async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
     world.premise_of_change();
-    let (redis, target) = (world.stage.redis()?, world.stage.target().await?);
+    let redis = world.stage.redis()?;
+    let target = world.stage.target().await?;
     let pods = world.stage.redis_pods().await?;
-    let mut now = BTreeSet::new();
+
+    let mut claim_ids = BTreeSet::new();
     for key in pods.iter().filter_map(|pod| claim_of(pod, &redis)) {
-        let live =
+        let claim =
             target.get(&key).await?.ok_or_else(|| Failure::violated(format!("{key} is gone")))?;
-        now.insert(identity(&live));
+        claim_ids.insert(claim_id(&claim));
     }
-    if now.is_empty() || now != world.data.claims {
+    if claim_ids.is_empty() || claim_ids != world.data.claims {
         return Err(Failure::violated("a Redis has another claim than before"));
     }
     Ok(())
 }
 
-/// A claim is another one when it was made anew under the same name.
-fn identity(claim: &Value) -> String {
+/// Returns the name and the uid, so that a claim that was recreated under the same name differs.
+fn claim_id(claim: &Value) -> String {
     format!("{} {}", json::text(claim, "/metadata/name"), json::text(claim, "/metadata/uid"))
 }
 
-/// The claim on which the Redis of a live pod keeps its data.
+/// Returns the claim on which the Redis of a live pod keeps its data, if it uses one.
 fn claim_of(pod: &Value, redis: &Redis) -> Option<ObjectKey> {
     let volume = volume_at(pod, &redis.container, &redis.role.data.mount_path)?;
     let name = volume.pointer("/persistentVolumeClaim/claimName")?.as_str()?.to_owned();
@@ -408,9 +444,10 @@ fn claim_of(pod: &Value, redis: &Redis) -> Option<ObjectKey> {
 }
 
 impl Stage {
-    /// Where the manifests say which pods avoid each other, or could.
-    fn place_of_affinity(&self) -> Option<crate::manifest::Place> {
-        let (object, redis) = (self.redis_object().ok()?, self.redis().ok()?);
+    /// Returns the location of Redis' `podAntiAffinity`, or where it would be added.
+    fn place_of_affinity(&self) -> Option<Place> {
+        let object = self.redis_object().ok()?;
+        let redis = self.redis().ok()?;
         Some(object.place_of(&format!("{}/spec/affinity/podAntiAffinity", redis.template)))
     }
 }

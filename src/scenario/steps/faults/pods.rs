@@ -19,27 +19,33 @@ use std::{
 /// How long an operator gets to change a workload after its resource has changed.
 const OPERATOR_DELAY: Duration = Duration::from_secs(10);
 
-/// The workloads that ran when a step began.
+/// Tracks the workloads that ran when a step began.
 #[derive(Debug, Default)]
 pub(super) struct PodWatch(BTreeMap<ObjectKey, WatchedWorkload>);
 
 #[derive(Debug, Default)]
 struct WatchedWorkload {
+    /// Its `metadata.generation` when the step began.
     generation: Value,
+    /// `None` if no operator runs it.
     operator: Option<WatchedResource>,
+    /// The pods that ran when the step began.
     old_pods: Vec<Value>,
+    /// Whether a process of an old pod has ended since.
     has_ended: bool,
-    /// The last poll, if no pod was ready then.
+    /// The time of the last poll, if no pod was ready then.
     unready_at: Option<Instant>,
+    /// The total time without a ready pod.
     unready_for: Duration,
 }
 
-/// The resource for which an operator runs a workload.
+/// The custom resource for which an operator runs a workload.
 #[derive(Debug)]
 struct WatchedResource {
     key: ObjectKey,
+    /// Its `metadata.generation` when the step began.
     generation: Value,
-    /// When a poll first saw it changed.
+    /// When a poll first saw another generation.
     changed_at: Option<Instant>,
 }
 
@@ -56,12 +62,13 @@ impl WatchedWorkload {
     }
 
     fn will_lose_pod(&self, live: &Value) -> bool {
-        let changed_at = self.operator.as_ref().and_then(|resource| resource.changed_at);
+        let resource_changed_at = self.operator.as_ref().and_then(|resource| resource.changed_at);
         if live["metadata"]["generation"] == self.generation {
-            return changed_at.is_some_and(|at| at.elapsed() < OPERATOR_DELAY);
+            // The operator may not have passed the change on yet.
+            return resource_changed_at.is_some_and(|time| time.elapsed() < OPERATOR_DELAY);
         }
         // With `OnDelete`, an operator deletes the pods itself.
-        has_outdated_pods(live) || changed_at.is_some() && has_old_pods(live)
+        has_outdated_pods(live) || (resource_changed_at.is_some() && has_old_pods(live))
     }
 }
 
@@ -75,7 +82,8 @@ pub(super) struct Rollout {
 }
 
 impl PodWatch {
-    /// `stopped` are the workloads that a fault keeps without pods.
+    /// Starts watching the workloads of the set that have running pods, except for Jobs. It also
+    /// watches those in `stopped`, which a fault keeps without pods.
     pub(super) async fn start(
         target: &dyn Target,
         set: &ManifestSet,
@@ -94,12 +102,10 @@ impl PodWatch {
 
         for (key, workload) in &mut workloads {
             workload.generation = generation_of(target, key).await?;
-            if let Some(key) = set.get(key).and_then(Object::made_for) {
-                workload.operator = Some(WatchedResource {
-                    generation: generation_of(target, &key).await?,
-                    key,
-                    changed_at: None,
-                });
+            if let Some(resource) = set.get(key).and_then(Object::made_for) {
+                let generation = generation_of(target, &resource).await?;
+                workload.operator =
+                    Some(WatchedResource { key: resource, generation, changed_at: None });
             }
         }
         Ok(Self(workloads))
@@ -113,54 +119,55 @@ impl PodWatch {
         self.0.contains_key(workload)
     }
 
-    /// Returns all pods.
+    /// Updates which processes have ended and how long no pod was ready. Returns all live pods.
     pub(super) async fn poll(&mut self, target: &dyn Target) -> Step<Vec<Value>> {
         let pods = target.list("Pod", None).await?;
         let now = Instant::now();
         for (key, workload) in &mut self.0 {
             workload.has_ended |= workload.old_pods.iter().any(|old| has_ended(old, &pods));
-            if pods.iter().any(|pod| is_of(pod, key) && !is_terminating(pod) && holds(pod, "Ready"))
-            {
+
+            let has_ready_pod = pods
+                .iter()
+                .any(|pod| is_of(pod, key) && !is_terminating(pod) && holds(pod, "Ready"));
+            if has_ready_pod {
                 workload.unready_at = None;
-            } else if let Some(previous) = workload.unready_at.replace(now) {
-                workload.unready_for += now - previous;
+            } else if let Some(previous_poll) = workload.unready_at.replace(now) {
+                workload.unready_for += now - previous_poll;
             }
         }
         Ok(pods)
     }
 
-    /// The workloads of which a process has ended.
+    /// Returns the workloads in which a process has ended.
     pub(super) fn ended(&self) -> impl Iterator<Item = &ObjectKey> {
         self.0.iter().filter(|(_, workload)| workload.has_ended).map(|(key, _)| key)
     }
 
-    /// How long each workload that was ended or started had no ready pod.
+    /// Returns how long each workload had no ready pod, for those that lost a process or had no
+    /// pods when the step began.
     pub(super) fn outages(&self) -> BTreeMap<ObjectKey, Duration> {
-        let hit = self
-            .0
+        self.0
             .iter()
-            .filter(|(_, workload)| workload.has_ended || workload.old_pods.is_empty());
-        hit.map(|(key, workload)| (key.clone(), workload.unready_for)).collect()
+            .filter(|(_, workload)| workload.has_ended || workload.old_pods.is_empty())
+            .map(|(key, workload)| (key.clone(), workload.unready_for))
+            .collect()
     }
 
-    /// The workloads that the step changed, and whose controller leaves pods of the old version
-    /// running.
+    /// Returns the workloads that the step changed, and whose controller leaves pods of the old
+    /// version running.
     pub(super) async fn held_back(&self, target: &dyn Target) -> Step<Vec<ObjectKey>> {
-        let mut all = Vec::new();
-        for (key, workload) in self
-            .0
-            .iter()
-            .filter(|(key, _)| matches!(key.kind.as_str(), "Deployment" | "StatefulSet"))
-        {
+        let mut held_back = Vec::new();
+        for (key, workload) in &self.0 {
+            if !matches!(key.kind.as_str(), "Deployment" | "StatefulSet") {
+                continue;
+            }
             let Some(live) = target.get(key).await? else { continue };
-            if live["metadata"]["generation"] != workload.generation
-                && has_old_pods(&live)
-                && !has_outdated_pods(&live)
-            {
-                all.push(key.clone());
+            let has_changed = live["metadata"]["generation"] != workload.generation;
+            if has_changed && has_old_pods(&live) && !has_outdated_pods(&live) {
+                held_back.push(key.clone());
             }
         }
-        Ok(all)
+        Ok(held_back)
     }
 
     /// Polls, and returns the first rollout that the step has begun and that is not over.
@@ -176,23 +183,25 @@ impl PodWatch {
 
         let pods = self.poll(target).await?;
         for (key, workload) in &self.0 {
-            let own = pods.iter().filter(|pod| is_of(pod, key));
-            let (old, new): (Vec<&Value>, Vec<&Value>) =
-                own.partition(|pod| same_pod(pod, &workload.old_pods).is_some());
-            let terminating = old.iter().filter(|pod| is_terminating(pod)).count();
-            let is_ending = terminating > 0;
-            if is_ending || outdated.contains(key) {
-                let obstacle = new
-                    .into_iter()
-                    .find_map(|pod| permanent_obstacle(pod, "", RESTARTS))
-                    .filter(|_| !is_ending);
-                let progress = (old.len(), terminating);
-                return Ok(Some(Rollout {
-                    workload: key.clone(),
-                    progress,
-                    obstacle: obstacle.map(|obstacle| obstacle.words),
-                }));
+            let (old_pods, new_pods): (Vec<&Value>, Vec<&Value>) = pods
+                .iter()
+                .filter(|pod| is_of(pod, key))
+                .partition(|pod| find_same_pod(pod, &workload.old_pods).is_some());
+            let terminating = old_pods.iter().filter(|pod| is_terminating(pod)).count();
+            if terminating == 0 && !outdated.contains(key) {
+                continue;
             }
+
+            let obstacle = if terminating == 0 {
+                new_pods.into_iter().find_map(|pod| permanent_obstacle(pod, "", RESTARTS))
+            } else {
+                None
+            };
+            return Ok(Some(Rollout {
+                workload: key.clone(),
+                progress: (old_pods.len(), terminating),
+                obstacle: obstacle.map(|obstacle| obstacle.words),
+            }));
         }
         Ok(None)
     }
@@ -202,60 +211,82 @@ async fn generation_of(target: &dyn Target, key: &ObjectKey) -> Step<Value> {
     Ok(target.get(key).await?.unwrap_or_default()["metadata"]["generation"].clone())
 }
 
+/// Whether a Deployment or StatefulSet still has pods of an older template.
 fn has_old_pods(workload: &Value) -> bool {
     let count = |field: &str| workload["status"][field].as_u64().unwrap_or(0);
     count("updatedReplicas") < count("replicas")
 }
 
+/// Returns the key of the workload that owns the pod, or of the pod itself if it has no owner.
 fn workload_of(pod: &Value) -> ObjectKey {
-    let owner = text(pod, "/metadata/ownerReferences/0/name");
-    let (kind, name) = match (text(pod, "/metadata/ownerReferences/0/kind"), owner.rsplit_once('-'))
+    let mut kind = text(pod, "/metadata/ownerReferences/0/kind");
+    let mut name = text(pod, "/metadata/ownerReferences/0/name");
+    if kind.is_empty() {
+        return key_of(pod);
+    }
+
+    // A ReplicaSet has the name of its Deployment, followed by a hash.
+    if kind == "ReplicaSet"
+        && let Some((deployment, _hash)) = name.rsplit_once('-')
     {
-        ("", _) => return key_of(pod),
-        ("ReplicaSet", Some((deployment, _))) => ("Deployment", deployment),
-        (kind, _) => (kind, owner),
-    };
+        kind = "Deployment";
+        name = deployment;
+    }
     ObjectKey { kind: kind.to_owned(), name: name.to_owned(), ..key_of(pod) }
 }
 
-fn same_pod<'p>(pod: &Value, pods: &'p [Value]) -> Option<&'p Value> {
+fn find_same_pod<'p>(pod: &Value, pods: &'p [Value]) -> Option<&'p Value> {
     pods.iter().find(|other| other["metadata"]["uid"] == pod["metadata"]["uid"])
 }
 
-fn has_ended(old: &Value, pods: &[Value]) -> bool {
-    let Some(pod) = same_pod(old, pods).filter(|pod| !is_terminating(pod)) else { return true };
+/// Whether the old pod is gone or terminating, or one of its running containers has stopped or
+/// restarted since.
+fn has_ended(old: &Value, live_pods: &[Value]) -> bool {
+    let Some(pod) = find_same_pod(old, live_pods) else { return true };
+    if is_terminating(pod) {
+        return true;
+    }
     ContainerStatus::lasting(old).filter(ContainerStatus::is_running).any(|before| {
         let status = ContainerStatus::of(pod, before.name);
         status.restarts > before.restarts || !status.is_running()
     })
 }
 
-/// Whether its controller is going to delete a pod.
+/// The numbers of pods that a controller reports.
+struct ControllerPodCounts {
+    current: u64,
+    updated: u64,
+    desired: u64,
+}
+
+/// Whether the workload's controller is going to delete a pod.
 fn has_outdated_pods(workload: &Value) -> bool {
     let number = |pointer: &str| workload.pointer(pointer).and_then(Value::as_u64).unwrap_or(0);
-    let (pods, updated, wanted) = match text(workload, "/kind") {
-        "Deployment" | "StatefulSet" => {
-            ("/status/replicas", "/status/updatedReplicas", "/spec/replicas")
-        }
-        "DaemonSet" => (
-            "/status/currentNumberScheduled",
-            "/status/updatedNumberScheduled",
-            "/status/desiredNumberScheduled",
-        ),
+    let pods = match text(workload, "/kind") {
+        "Deployment" | "StatefulSet" => ControllerPodCounts {
+            current: number("/status/replicas"),
+            updated: number("/status/updatedReplicas"),
+            desired: number("/spec/replicas"),
+        },
+        "DaemonSet" => ControllerPodCounts {
+            current: number("/status/currentNumberScheduled"),
+            updated: number("/status/updatedNumberScheduled"),
+            desired: number("/status/desiredNumberScheduled"),
+        },
         _ => return false,
     };
     if workload["spec"]["paused"] == true {
         return false;
     }
-    if number("/status/observedGeneration") < number("/metadata/generation")
-        || number(pods) > number(wanted)
-    {
+
+    let has_unseen_change = number("/status/observedGeneration") < number("/metadata/generation");
+    if has_unseen_change || pods.current > pods.desired {
         return true;
     }
 
     let is_manual = text(workload, "/spec/updateStrategy/type") == "OnDelete";
-    !is_manual
-        && number(updated) + number("/spec/updateStrategy/rollingUpdate/partition") < number(pods)
+    let partition = number("/spec/updateStrategy/rollingUpdate/partition");
+    !is_manual && pods.updated + partition < pods.current
 }
 
 #[cfg(test)]

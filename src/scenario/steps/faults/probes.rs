@@ -1,4 +1,4 @@
-//! Steps about what the probes make of a Redis that is frozen or cut off.
+//! Steps about how the readiness and liveness probes react to a Redis that is frozen or cut off.
 
 use super::node::last_victim;
 use crate::{
@@ -16,62 +16,74 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// No scenario waits for a probe that takes longer than this.
-const LONGEST: Duration = Duration::from_secs(15 * 60);
+const MAX_PROBE_TIME: Duration = Duration::from_secs(15 * 60);
+/// The kubelet waits this long before it restarts a container that has crashed before.
+const RESTART_BACKOFF: Duration = Duration::from_secs(10);
+const MIN_SLACK: Duration = Duration::from_secs(2);
 
 /// Whether the victim's container has been restarted or replaced.
 async fn has_restarted(run: &Run, victim: &Member) -> Step<bool> {
     let view = run.poll().await?;
-    let now = view
+    let current = view
         .members
         .iter()
-        .find(|member| (&member.uid, &member.container) == (&victim.uid, &victim.container));
-    Ok(now.is_none_or(|now| {
-        now.restarts > victim.restarts || now.run_id.is_some() && now.run_id != victim.run_id
-    }))
+        .find(|member| member.uid == victim.uid && member.container == victim.container);
+    let Some(current) = current else { return Ok(true) };
+
+    let has_new_process = current.run_id.is_some() && current.run_id != victim.run_id;
+    Ok(current.restarts > victim.restarts || has_new_process)
 }
 
-/// Whether this Service has the address among its ready endpoints.
+/// Whether the EndpointSlices of this Service have the address among their ready endpoints.
 fn serves(slices: &[Value], service: &str, address: &Value) -> bool {
-    let own = slices
+    slices
         .iter()
-        .filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service);
-    let mut endpoints = own.flat_map(|slice| list(slice, "/endpoints"));
-    endpoints.any(|endpoint| {
-        list(endpoint, "/addresses").contains(address) && endpoint["conditions"]["ready"] != false
-    })
+        .filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service)
+        .flat_map(|slice| list(slice, "/endpoints"))
+        .filter(|endpoint| endpoint["conditions"]["ready"] != false)
+        .any(|endpoint| list(endpoint, "/addresses").contains(address))
 }
 
-/// The longest that a probe may take to see a failure: the rest of a period, and then
-/// `failureThreshold` periods with the last one's time-out.
+/// Returns the longest time that a probe of Redis may take to see a failure, or `None` if there is
+/// no such probe. `name` is its field, such as `livenessProbe`.
 fn probe_limit(world: &World, name: &str) -> Step<Option<Duration>> {
-    let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
+    let object = world.stage.redis_object()?;
+    let redis = world.stage.redis()?;
     let Some(probe) = object.json.pointer(&format!("{}/{name}", redis.container_pointer())) else {
         return Ok(None);
     };
-    let field =
-        |field: &str, default: u64| probe.get(field).and_then(Value::as_u64).unwrap_or(default);
-    let seconds =
-        // A probe that hangs for longer than a period puts off the next one.
-        field("initialDelaySeconds", 0)
-            + field("periodSeconds", 10)
-            + field("periodSeconds", 10).max(field("timeoutSeconds", 1)) * field("failureThreshold", 3)
-            + field("timeoutSeconds", 1);
+
+    let seconds = detection_seconds(probe);
     let limit = Duration::from_secs(seconds);
-    if limit > LONGEST {
-        let words = format!(
+    if limit > MAX_PROBE_TIME {
+        let message = format!(
             "the fields of {name} give it {seconds} s, and no scenario waits longer than {} s",
-            LONGEST.as_secs()
+            MAX_PROBE_TIME.as_secs()
         );
-        return Err(
-            Failure::broken(words).pointing_to(world.stage.place_of_field(&format!("/{name}")))
-        );
+        let place = world.stage.place_of_field(&format!("/{name}"));
+        return Err(Failure::broken(message).pointing_to(place));
     }
     Ok(Some(limit))
 }
 
-/// Two busy cores may hold a probe up: a stated tenth, at least two seconds.
+/// Adds up the initial delay, the rest of a period, `failureThreshold` more periods, and the
+/// timeout of the last attempt. A missing field has the default of Kubernetes.
+fn detection_seconds(probe: &Value) -> u64 {
+    let field =
+        |name: &str, default: u64| probe.get(name).and_then(Value::as_u64).unwrap_or(default);
+    let initial_delay = field("initialDelaySeconds", 0);
+    let period = field("periodSeconds", 10);
+    let timeout = field("timeoutSeconds", 1);
+    let failure_threshold = field("failureThreshold", 3);
+
+    // A probe that hangs for longer than a period puts off the next one.
+    let time_per_attempt = period.max(timeout);
+    initial_delay + period + time_per_attempt * failure_threshold + timeout
+}
+
+/// Adds a tenth, but at least [`MIN_SLACK`], because a busy machine may delay a probe.
 fn with_slack(limit: Duration) -> Duration {
-    limit + (limit / 10).max(Duration::from_secs(2))
+    limit + (limit / 10).max(MIN_SLACK)
 }
 
 /// The pod must leave the Service's ready endpoints in time. The limit follows from the fields of
@@ -87,76 +99,101 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
         );
         return Err(failure.pointing_to(world.stage.place_of_field("/readinessProbe")));
     };
+
     let redis = world.stage.redis()?;
-    // A headless Service may publish pods that are not ready.
-    let service =
-        ServicePort::of_clients(&redis.role.server.services).map(|service| &service.key.name);
-    let service = service.ok_or_else(|| {
-        Failure::violated(format!(
-            "no Service leads to {}, so that Redis cannot leave it",
-            redis.workload
-        ))
-    })?;
-    let (run, since) =
-        (world.run().await?, world.data.refusing_since.map_or_else(|| fault_began(world), Ok)?);
+    // Only the clients' Service counts, because a headless one may publish pods that are not ready.
+    let Some(service_port) = ServicePort::of_clients(&redis.role.server.services) else {
+        let message =
+            format!("no Service leads to {}, so that Redis cannot leave it", redis.workload);
+        return Err(Failure::violated(message));
+    };
+    let service = &service_port.key.name;
+    let namespace = &redis.workload.namespace;
+
+    let run = world.run().await?;
+    let since = match world.data.refusing_since {
+        Some(since) => since,
+        None => fault_began(world)?,
+    };
     let victim = last_victim(&run)?;
-    let address = Value::from(victim.ip.as_str());
     if !run.is_held(&victim) {
         return Err(Failure::broken("no earlier step froze or isolated Redis"));
     }
+
+    let address = Value::from(victim.ip.as_str());
+    let timeout = with_slack(limit).saturating_sub(since.elapsed());
+    let goal = format!("{address} to leave the Service {service}");
     let poll = async |target: &dyn Target| {
-        // Read first: a restarted container has left by its liveness probe, whatever its readiness
-        // was.
-        let restarted = has_restarted(&run, &victim).await?;
-        let slices = target.list("EndpointSlice", Some(&redis.workload.namespace)).await?;
-        if serves(&slices, service, &address) {
-            return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
-        }
-        if restarted {
-            return Err(Failure::violated(format!(
-                "{address} was still among the ready endpoints when its container was restarted"
-            ))
-            .titled("a frozen Redis stayed in its Service until its container was restarted"));
-        }
-        Ok(Look::Ready(()))
+        poll_endpoints(target, &run, &victim, &address, namespace, service).await
     };
-    let left = world.stage.watch(
-        with_slack(limit).saturating_sub(since.elapsed()),
-        format!("{address} to leave the Service {service}"),
-        poll,
-    );
-    if let Err(mut failure) = left.await {
-        if failure.is_violation() && failure.is_due_to(Circumstance::Timeout) {
-            failure = failure.titled(
-                "the readiness probe does not take a frozen or isolated Redis out of its Service \
-                 in time",
-            );
-        }
-        let failure = failure.pointing_to(world.stage.place_of_field("/readinessProbe"));
-        let is_ready =
-            run.view().redis().any(|(member, _)| member.uid == victim.uid && member.ready);
-        let change = "Let the `readinessProbe` log in and fail on a master that has too few \
-                      replicas to accept writes.";
-        return Err(if is_ready && world.data.refusing_since.is_some() {
-            failure.fixed_by(change)
-        } else {
-            failure
-        });
+    if let Err(failure) = world.stage.watch(timeout, goal, poll).await {
+        return Err(blame_readiness_probe(world, &run, &victim, failure));
     }
-    world.stage.note(format!(
-        "the frozen Redis left the Service after {:.1} s",
-        since.elapsed().as_secs_f64()
-    ));
+
+    let seconds = since.elapsed().as_secs_f64();
+    world.stage.note(format!("the frozen Redis left the Service after {seconds:.1} s"));
     Ok(())
 }
 
-/// How long a container has to end that the probe gives up: the probe's own time, or its pod's.
-fn grace_of(world: &World, probe: &str) -> Step<Duration> {
-    let own = format!(
-        "{}/{probe}/terminationGracePeriodSeconds",
-        world.stage.redis()?.container_pointer()
-    );
-    match world.stage.redis_object()?.at(&own).and_then(Value::as_u64) {
+/// Polls once whether the victim's address has left the Service. Fails if it left only because the
+/// container was restarted.
+async fn poll_endpoints(
+    target: &dyn Target,
+    run: &Run,
+    victim: &Member,
+    address: &Value,
+    namespace: &str,
+    service: &str,
+) -> Step<Look<()>> {
+    // This is read first. A restarted container has left the Service because of its liveness probe,
+    // whatever its readiness was.
+    let was_restarted = has_restarted(run, victim).await?;
+    let slices = target.list("EndpointSlice", Some(namespace)).await?;
+    if serves(&slices, service, address) {
+        return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
+    }
+    if was_restarted {
+        let message = format!(
+            "{address} was still among the ready endpoints when its container was restarted"
+        );
+        return Err(Failure::violated(message)
+            .titled("a frozen Redis stayed in its Service until its container was restarted"));
+    }
+    Ok(Look::Ready(()))
+}
+
+/// Adds the title, location and fix to the failure of a pod that did not leave its Service.
+fn blame_readiness_probe(
+    world: &World,
+    run: &Run,
+    victim: &Member,
+    mut failure: Failure,
+) -> Failure {
+    if failure.is_violation() && failure.is_due_to(Circumstance::Timeout) {
+        failure = failure.titled(
+            "the readiness probe does not take a frozen or isolated Redis out of its Service in \
+             time",
+        );
+    }
+    failure = failure.pointing_to(world.stage.place_of_field("/readinessProbe"));
+
+    let is_ready = run.view().redis().any(|(member, _)| member.uid == victim.uid && member.ready);
+    let refuses_writes = world.data.refusing_since.is_some();
+    if is_ready && refuses_writes {
+        failure = failure.fixed_by(
+            "Let the `readinessProbe` log in and fail on a master that has too few replicas to \
+             accept writes.",
+        );
+    }
+    failure
+}
+
+/// Returns how long the container has to stop after this probe fails: the grace period of the
+/// probe, or else that of the pod.
+fn probe_grace_period(world: &World, probe: &str) -> Step<Duration> {
+    let redis = world.stage.redis()?;
+    let pointer = format!("{}/{probe}/terminationGracePeriodSeconds", redis.container_pointer());
+    match world.stage.redis_object()?.at(&pointer).and_then(Value::as_u64) {
         Some(seconds) => Ok(Duration::from_secs(seconds)),
         None => world.stage.grace(),
     }
@@ -174,28 +211,33 @@ async fn it_is_restarted(world: &mut World) -> Step {
         );
         return Err(failure.pointing_to(world.stage.place_of_field("/livenessProbe")));
     };
-    let limit = limit + grace_of(world, "livenessProbe")?;
-    let (run, since) = (world.run().await?, fault_began(world)?);
+    let limit = limit + probe_grace_period(world, "livenessProbe")?;
+
+    let run = world.run().await?;
+    let since = fault_began(world)?;
     let victim = last_victim(&run)?;
-    // Any other fault restarts it without the probe.
-    let is_silent =
-        run.is_held(&victim) && !run.has_stopped_pods() || world.data.refusing_since.is_some();
-    world.premise(Premise::AtLeastOne("frozen or isolated Redis"), is_silent);
-    let poll = || async {
-        Ok(if has_restarted(&run, &victim).await? {
-            Look::Ready(())
-        } else {
-            Look::NotYet("it was not".into())
-        })
-    };
-    let wait =
-        Until::within(with_slack(limit).saturating_sub(since.elapsed())).on(run.target().changes());
-    let restarted =
-        wait.met::<_, Failure, _>(format!("{} to be restarted", victim.pod), poll).await;
-    restarted
+    // Any other fault restarts the container without the probe.
+    let is_frozen_or_isolated = run.is_held(&victim) && !run.has_stopped_pods();
+    let refuses_writes = world.data.refusing_since.is_some();
+    let may_fail_probe = is_frozen_or_isolated || refuses_writes;
+    world.premise(Premise::AtLeastOne("frozen or isolated Redis"), may_fail_probe);
+
+    let timeout = with_slack(limit).saturating_sub(since.elapsed());
+    Until::within(timeout)
+        .on(run.target().changes())
+        .met(format!("{} to be restarted", victim.pod), || poll_restart(&run, &victim))
+        .await
         .map_err(|failure| failure.pointing_to(world.stage.place_of_field("/livenessProbe")))?;
     world.stage.note(format!("it was restarted after {:.1} s", since.elapsed().as_secs_f64()));
     Ok(())
+}
+
+async fn poll_restart(run: &Run, victim: &Member) -> Step<Look<()>> {
+    if has_restarted(run, victim).await? {
+        Ok(Look::Ready(()))
+    } else {
+        Ok(Look::NotYet("it was not".into()))
+    }
 }
 
 /// The Redis that was isolated must still be the same process. A failing liveness probe would have
@@ -216,12 +258,14 @@ async fn redis_was_not_restarted(world: &mut World) -> Step {
 #[then("Redis is ready within the time that its probes and grace period allow")]
 async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
     world.premise_of_change();
-    // The kubelet waits 10 s before it restarts a container that has crashed before.
-    let mut limit = world.stage.start_limit()? + world.stage.grace()? + Duration::from_secs(10);
+    let mut limit = world.stage.start_limit()? + world.stage.grace()? + RESTART_BACKOFF;
     if world.engine.run.is_some() {
         let run = updated_run(world).await?;
-        let hit = run.observation.borrow().faults.last().map_or(1, |fault| fault.pods.len());
-        limit *= u32::try_from(hit.min(run.expected_pods(false)).max(1)).unwrap_or(1);
+        let pods_hit = run.observation.borrow().faults.last().map_or(1, |fault| fault.pods.len());
+        let redis_pods = run.expected_pods(false);
+        let restarts = pods_hit.min(redis_pods).max(1);
+        limit *= u32::try_from(restarts).unwrap_or(1);
+
         // Only the liveness probe ends a fault that is not healed.
         if run.has_lasting_fault() {
             limit += probe_limit(world, "livenessProbe")?.map(with_slack).unwrap_or_default();

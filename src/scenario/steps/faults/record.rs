@@ -1,5 +1,9 @@
-//! The one record of what each step did to the deployment. Checks read it, and never ask which kind
-//! of step it was.
+//! Records what each step did to the deployment. Checks read these records, and never ask which
+//! kind of step caused a fault.
+//!
+//! A fault is either injected, with proof that it happened, or is the effect of an "operation". An
+//! operation is a procedure, a variant or a command such as `SHUTDOWN`, whose effect only polls can
+//! show. Steps are identified by their index in the scenario.
 
 use super::pods::PodWatch;
 use crate::{
@@ -17,87 +21,89 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What one step did. It is empty if nothing was seen to happen.
+/// The effects of one step. It is empty if nothing was seen to happen.
 #[derive(Debug, Default)]
 pub(super) struct FaultRecord {
-    /// When it started, if it is a `When` that does more than wait.
+    /// When the step started, if it is a `When` that does more than wait.
     pub(super) started: Option<Instant>,
-    /// The team's code may go on after a step that failed.
+    /// Whether the step failed. A team's Rust code may go on after that.
     pub(super) has_failed: bool,
     /// When the step acted, after its preparations.
     pub(super) acted: Option<Instant>,
-    /// It is run for its effect, which only watching can show: a procedure, a variant, or a command
-    /// such as `SHUTDOWN`.
+    /// Whether the step is an operation, as the module's documentation defines it.
     pub(super) is_operation: bool,
     /// When the fault took effect.
     pub(super) began: Option<Instant>,
+    /// When a step healed the fault.
     pub(super) healed: Option<Instant>,
     pub(super) on_redis: Impact,
     /// The faults that the step injected before its last one.
     pub(super) earlier: Vec<EarlierFault>,
     pub(super) pods: PodWatch,
-    /// No rollout of it is left to wait for.
+    /// Whether no rollout that the step caused is left to wait for.
     pub(super) is_rolled_out: bool,
-    /// It ended an earlier fault.
+    /// Whether the step ended an earlier fault.
     pub(super) is_healing: bool,
-    /// The first check after it.
+    /// The first `Then` step after the fault.
     pub(super) checked_by: Option<usize>,
-    /// A step has held its recovery to a limit.
+    /// Whether a step has checked the recovery from the fault against a time limit.
     pub(super) is_timed: bool,
 }
 
-/// One of several faults of a step.
+/// A fault that the same step followed with another one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlierFault {
     pub(super) began: Instant,
-    /// What polls showed until the next fault. It is empty if the step did not wait for a recovery.
+    /// The health that polls showed until the next fault. It is empty if the step did not wait for
+    /// a recovery.
     pub(super) health: Health,
 }
 
-/// What a step did to the Redis and Sentinels of the scenario.
+/// The effect of a step on the Redis and Sentinels of the scenario.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Impact {
     #[default]
     None,
-    /// They were not healthy for a time, and kept their processes and roles.
+    /// They were unhealthy for a time, but kept their processes and roles.
     Disturbed,
     /// A process ended, a master lost its role, or a fault was injected with proof.
     Hit,
 }
 
 impl FaultRecord {
-    /// The moment from which recovery counts.
+    /// Returns the moment from which recovery counts: the fault or its healing, whichever is later.
     pub(super) fn clock(&self) -> Option<Instant> {
         self.healed.max(self.began)
     }
 
+    /// Whether the step hit Redis, injected a fault into an application, or ended any process.
     pub(super) fn has_hit_anything(&self) -> bool {
-        let is_of_application = self.began.is_some() && self.on_redis == Impact::None;
-        self.on_redis == Impact::Hit || is_of_application || self.pods.ended().next().is_some()
+        let hit_application = self.began.is_some() && self.on_redis == Impact::None;
+        self.on_redis == Impact::Hit || hit_application || self.pods.ended().next().is_some()
     }
 }
 
-/// What was broken and healed in this scenario.
+/// The faults and healings of one scenario.
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
-    /// By the index of the step.
+    /// The record of each step, by its index.
     pub(super) records: BTreeMap<usize, FaultRecord>,
     /// Each fault, each healing and each recovery, in order, for reports.
     pub(in crate::scenario::steps) events: Vec<Event>,
     /// How long recovery from the last fault may take.
     pub(in crate::scenario::steps) limit: Option<Limit>,
-    /// What applications had before the faults and after them, for reports.
+    /// The items that applications had before the faults and after them, for reports.
     pub(in crate::scenario::steps) contents: Vec<Contents>,
     /// The pod that a step has accepted as the new master since the last fault.
     pub(super) promoted: Option<String>,
     /// How many faults of the run are among the events.
-    recorded: usize,
+    recorded_faults: usize,
     /// The applications that are stopped, each with the replicas that it had.
     pub(in crate::scenario::steps) stopped: BTreeMap<ObjectKey, u64>,
     /// The steps that sent a request to each workload.
     pub(in crate::scenario::steps) requests: BTreeMap<ObjectKey, BTreeSet<usize>>,
-    /// The last request to the replicas came before they had synchronised with a master that was
-    /// hit.
+    /// Whether the last request to the replicas came before they had synchronised with a master
+    /// that was hit.
     pub(in crate::scenario::steps) has_read_stale_replica: bool,
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
@@ -107,19 +113,19 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// When the last fault took effect or was healed. Without one, when the last operation was run.
+    /// Returns when the last fault took effect or was healed. Without a fault, returns when the
+    /// last operation was run.
     pub(crate) fn began(&self) -> Option<Instant> {
-        let of_fault = self.records.values().filter_map(FaultRecord::clock).max();
-        of_fault.or_else(|| self.records.values().rfind(|record| record.is_operation)?.acted)
+        let last_fault = self.records.values().filter_map(FaultRecord::clock).max();
+        last_fault.or_else(|| self.records.values().rfind(|record| record.is_operation)?.acted)
     }
 
-    /// When the last fault of this step or a later one took effect. Without one, when the last
-    /// `When` of them started.
+    /// Returns when the last fault of this step or a later one took effect. Without a fault,
+    /// returns when the last `When` among those steps started.
     pub(in crate::scenario::steps) fn last_change_since(&self, step: usize) -> Option<Instant> {
-        let records = || self.records.range(step..).rev().map(|(_, record)| record);
-        records()
-            .find_map(|record| record.began)
-            .or_else(|| records().find_map(|record| record.started))
+        let newest_first = || self.records.range(step..).rev().map(|(_, record)| record);
+        let last_fault = newest_first().find_map(|record| record.began);
+        last_fault.or_else(|| newest_first().find_map(|record| record.started))
     }
 
     /// Whether a `When` or a fault came before this step.
@@ -137,7 +143,7 @@ impl Timeline {
             .is_some_and(|(_, record)| record.has_failed)
     }
 
-    /// When a step first did anything that may be a fault.
+    /// Returns when this step or a later one first did anything that may be a fault.
     pub(in crate::scenario::steps) fn first_action_since(&self, step: usize) -> Option<Instant> {
         self.records.range(step..).find_map(|(_, record)| record.acted)
     }
@@ -157,8 +163,8 @@ impl Timeline {
         self.records.range(step..).any(|(_, record)| record.on_redis == Impact::Hit)
     }
 
-    /// Whether the last fault before its last request was an operation, and the same processes
-    /// answered before and after that.
+    /// Whether the last fault before the workload's last request was an operation that left its
+    /// processes running. The same processes then answered before and after the operation.
     pub(super) fn has_spared(&self, workload: &ObjectKey) -> bool {
         let Some(requests) = self.requests.get(workload) else { return false };
         let Some(last_request) = requests.last() else { return false };
@@ -175,6 +181,7 @@ impl Timeline {
             && !self.has_ended_since(workload, previous_request)
     }
 
+    /// Whether this step or a later one has ended a process of the workload.
     pub(super) fn has_ended_since(&self, workload: &ObjectKey, step: usize) -> bool {
         self.records
             .range(step..)
@@ -182,25 +189,29 @@ impl Timeline {
             .any(|ended| ended == workload)
     }
 
+    /// Returns the record of the last step that had any effect on Redis.
     pub(super) fn last_of_redis(&mut self) -> Option<&mut FaultRecord> {
         self.records.values_mut().rfind(|record| record.on_redis != Impact::None)
     }
 
-    /// The fault that a check of recovery is about. One that has been checked does not stand in for
-    /// a later operation without an effect.
+    /// Returns the fault that a check of recovery is about.
+    ///
+    /// Returns `None` if that fault was checked before a later operation. The check is then about
+    /// the operation, which had no effect on Redis.
     pub(super) fn awaiting_recovery(&mut self) -> Option<&mut FaultRecord> {
-        let operation =
+        let last_operation =
             self.records.iter().rfind(|(_, record)| record.is_operation).map(|(step, _)| *step);
         let record = self.last_of_redis()?;
-        if record.checked_by.is_some() && record.checked_by < operation {
-            None
-        } else {
-            Some(record)
+        if let Some(check) = record.checked_by
+            && last_operation.is_some_and(|operation| check < operation)
+        {
+            return None;
         }
+        Some(record)
     }
 }
 
-/// The record of the step that runs.
+/// Returns the record of the current step, and creates it if needed.
 pub(super) fn current(world: &mut World) -> &mut FaultRecord {
     world.fault.records.entry(world.step).or_default()
 }
@@ -209,13 +220,11 @@ impl World {
     /// Adds to the records what the run has seen since the last call.
     pub(in crate::scenario::steps) fn record_faults(&mut self, run: &Run) {
         let observation = run.observation.borrow();
-        let known = std::mem::replace(&mut self.fault.recorded, observation.faults.len());
-        let faults = observation.faults.get(known..).unwrap_or_default();
-        let age = |fault: &Fault| {
-            Duration::from_millis(run.deployment.now_ms().saturating_sub(fault.at_ms))
-        };
-        for fault in faults {
-            add_event(self, EventKind::Fault, &fault.what, age(fault));
+        let already_recorded =
+            std::mem::replace(&mut self.fault.recorded_faults, observation.faults.len());
+        let new_faults = observation.faults.get(already_recorded..).unwrap_or_default();
+        for fault in new_faults {
+            add_event(self, EventKind::Fault, &fault.what, fault_age(run, fault));
             self.fault.promoted = None;
         }
 
@@ -225,20 +234,10 @@ impl World {
 
         let mut tracker = run.tracker.borrow_mut();
         if let Some(began) = tracker.injected.take() {
-            let record = current(self);
-            record.began = Some(began);
-            record.on_redis = Impact::Hit;
-            let earlier = faults
-                .iter()
-                .rev()
-                .skip(1)
-                .filter_map(|fault| Instant::now().checked_sub(age(fault)));
-            record
-                .earlier
-                .extend(earlier.map(|began| EarlierFault { began, health: Health::default() }));
+            record_injection(current(self), run, began, new_faults);
         }
-        if let Some((step, effect)) =
-            tracker.watched_fault().filter(|(_, effect)| effect.began.is_some())
+        if let Some((step, effect)) = tracker.watched_fault()
+            && effect.began.is_some()
         {
             let record = self.fault.records.entry(step).or_default();
             record.began = effect.began;
@@ -249,6 +248,7 @@ impl World {
         }
     }
 
+    /// Adds the recovery of Redis to the events, if there was a fault.
     pub(in crate::scenario::steps) fn redis_is_back(&mut self) {
         if self.fault.began().is_some() {
             add_event(self, EventKind::Ready, "Redis is ready again", Duration::ZERO);
@@ -256,14 +256,29 @@ impl World {
     }
 }
 
-/// [`World::record_faults`] for the scenario's run, if it has one.
+/// Records that the run has injected these faults. The last of them took effect at `began`.
+fn record_injection(record: &mut FaultRecord, run: &Run, began: Instant, faults: &[Fault]) {
+    record.began = Some(began);
+    record.on_redis = Impact::Hit;
+    for earlier in faults.iter().rev().skip(1) {
+        if let Some(began) = Instant::now().checked_sub(fault_age(run, earlier)) {
+            record.earlier.push(EarlierFault { began, health: Health::default() });
+        }
+    }
+}
+
+fn fault_age(run: &Run, fault: &Fault) -> Duration {
+    Duration::from_millis(run.deployment.now_ms().saturating_sub(fault.at_ms))
+}
+
+/// Calls [`World::record_faults`] with the scenario's run, if it has one.
 pub(super) fn update(world: &mut World) {
     if let Some(run) = world.engine.run.clone() {
         world.record_faults(&run);
     }
 }
 
-/// Before the present step injects a further fault, keeps the recovery from its last one.
+/// Saves the recovery from the current step's last fault, before the step injects another one.
 pub(super) fn keep_last_recovery(world: &mut World, run: &Run) {
     let record = current(world);
     if let Some(began) = record.clock() {
@@ -271,10 +286,10 @@ pub(super) fn keep_last_recovery(world: &mut World, run: &Run) {
     }
 }
 
-/// A step has seen the new master. That completes the record of the action that caused the
-/// failover.
+/// Completes the record of the action that caused a failover, once a step has seen the new master.
 pub(super) fn record_failover(world: &mut World, run: &Run, began: Instant) {
     world.record_faults(run);
+
     let mut tracker = run.tracker.borrow_mut();
     if let Some((step, _)) = tracker.watched_fault() {
         let record = world.fault.records.entry(step).or_default();
@@ -282,12 +297,13 @@ pub(super) fn record_failover(world: &mut World, run: &Run, began: Instant) {
         record.on_redis = Impact::Hit;
     }
     tracker.forget_action();
+
     if let Some(record) = world.fault.last_of_redis() {
         record.is_timed = true;
     }
 }
 
-/// The present step lets Redis come back, so its recovery counts from this moment.
+/// Records that the current step lets Redis come back. Its recovery counts from `healed`.
 pub(crate) fn record_healing_of_redis(world: &mut World, healed: Instant) {
     current(world).is_healing = true;
     if let Some(record) = world.fault.last_of_redis() {
@@ -298,33 +314,39 @@ pub(crate) fn record_healing_of_redis(world: &mut World, healed: Instant) {
 }
 
 /// Records a fault that the run does not inject, such as the restart of an application.
-pub(crate) fn a_fault_begins(world: &mut World, what: &str) {
+pub(crate) fn a_fault_begins(world: &mut World, description: &str) {
     current(world).began = Some(Instant::now());
-    add_event(world, EventKind::Fault, what, Duration::ZERO);
+    add_event(world, EventKind::Fault, description, Duration::ZERO);
 }
 
-pub(crate) fn a_fault_is_healed(world: &mut World, what: &str) {
+/// Records that the current step heals a fault.
+pub(crate) fn a_fault_is_healed(world: &mut World, description: &str) {
     current(world).is_healing = true;
-    add_event(world, EventKind::Healed, what, Duration::ZERO);
+    add_event(world, EventKind::Healed, description, Duration::ZERO);
 }
 
 /// Records whether an application still has an item that it was given, such as the `tenant` with
-/// this name.
+/// this name. `holder` is the application, and `item` the kind of item. Does nothing before the
+/// first fault.
 pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &str, is_kept: bool) {
     if world.fault.events.is_empty() {
         return;
     }
-    let all = &mut world.fault.contents;
-    let index = all.iter().position(|contents| contents.holder == holder).unwrap_or(all.len());
-    if index == all.len() {
-        all.push(Contents {
-            holder: holder.to_owned(),
-            item: item.to_owned(),
-            ..Contents::default()
-        });
-    }
 
-    let contents = &mut all[index];
+    let holders = &mut world.fault.contents;
+    let index = match holders.iter().position(|contents| contents.holder == holder) {
+        Some(index) => index,
+        None => {
+            holders.push(Contents {
+                holder: holder.to_owned(),
+                item: item.to_owned(),
+                ..Contents::default()
+            });
+            holders.len() - 1
+        }
+    };
+
+    let contents = &mut holders[index];
     contents.before.insert(name.to_owned());
     if is_kept {
         contents.after.insert(name.to_owned());
@@ -333,16 +355,15 @@ pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &st
     }
 }
 
-fn add_event(world: &mut World, kind: EventKind, what: &str, ago: Duration) {
-    world.fault.events.push(Event {
-        at: world.stage.evidence().clock().elapsed().saturating_sub(ago),
-        kind,
-        what: what.to_owned(),
-    });
-    let kind = match kind {
+/// Adds an event that happened `ago` to the report's events and to the evidence.
+fn add_event(world: &mut World, kind: EventKind, description: &str, ago: Duration) {
+    let at = world.stage.evidence().clock().elapsed().saturating_sub(ago);
+    world.fault.events.push(Event { at, kind, what: description.to_owned() });
+
+    let label = match kind {
         EventKind::Fault => "fault",
         EventKind::Healed => "healed",
         _ => "recovery",
     };
-    world.stage.evidence().timeline(kind, json!({ kind: what }));
+    world.stage.evidence().timeline(label, json!({ label: description }));
 }

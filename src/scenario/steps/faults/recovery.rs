@@ -1,5 +1,8 @@
-//! Steps that bound the time of a recovery. It counts from the fault or its healing, however long
-//! the steps since then have taken.
+//! Steps that check how long Redis takes to recover.
+//!
+//! The time counts from the fault or its healing, however long the steps since then have taken. So
+//! a check relies on the polls that ran meanwhile: a [`Recovery`] holds the last poll that saw a
+//! problem, and the first one since which all is well.
 
 use super::{
     failover::alone_at_most,
@@ -18,7 +21,6 @@ use crate::{
         effect::Recovery,
         observation::Settling,
         run::{Goal, Run, tracker::Health},
-        view::Member,
     },
 };
 use cucumber::then;
@@ -27,7 +29,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a recovery is awaited after its limit, to tell a late one from none.
+/// How long a recovery is awaited after its limit, to distinguish a late recovery from none.
 const OVERTIME: Duration = Duration::from_secs(10);
 /// Two polls that follow each other are at most this far apart, even if a server is silent.
 const POLL_GAP: Duration = Duration::from_secs(2);
@@ -39,22 +41,31 @@ fn start_clock(world: &mut World) -> Option<Instant> {
     record.clock()
 }
 
-/// How long a wait may take. One that only confirms what polls have seen needs time for that.
+/// Returns the timeout of a wait for the recovery. If polls have already seen the recovery, the
+/// wait gets enough time to confirm it.
 fn time_left(recovery: Recovery, began: Instant, limit: Duration) -> Duration {
     let left = limit.saturating_sub(began.elapsed());
     if recovery.held_since.is_some() { left.max(POLL_GAP) } else { left }
 }
 
-/// How long the recovery took. Fails unless polls show that it was in time.
-fn time_taken(recovery: Recovery, began: Instant, limit: Duration, what: &str) -> Step<Duration> {
+/// Returns how long the recovery took. Fails unless polls show that it was in time. `problem`
+/// begins the message, such as `Redis was not ready`.
+fn time_taken(
+    recovery: Recovery,
+    began: Instant,
+    limit: Duration,
+    problem: &str,
+) -> Step<Duration> {
     let at_most = recovery.held_since.unwrap_or_else(Instant::now).saturating_duration_since(began);
     let at_least = recovery.missed_at.unwrap_or(began).saturating_duration_since(began);
     if at_most <= limit {
         return Ok(at_most);
     }
-    if at_least > limit || at_most <= at_least + POLL_GAP {
+
+    let was_watched_closely = at_most <= at_least + POLL_GAP;
+    if at_least > limit || was_watched_closely {
         return Err(Failure::late(format!(
-            "{what} after {:.1} s: it took {:.1} s",
+            "{problem} after {:.1} s: it took {:.1} s",
             limit.as_secs_f64(),
             at_most.as_secs_f64()
         )));
@@ -65,26 +76,25 @@ fn time_taken(recovery: Recovery, began: Instant, limit: Duration, what: &str) -
     ))
 }
 
-/// Holds each earlier fault of the same step to the limit. The tick names one that may have
-/// exceeded it unseen.
+/// Checks the recovery from each earlier fault of the same step against the limit. Adds a caveat if
+/// one may have exceeded it unseen.
 fn time_earlier_faults(
     world: &mut World,
-    recovery_in: fn(&Health) -> Recovery,
+    select_recovery: fn(&Health) -> Recovery,
     limit: Duration,
-    what: &str,
+    problem: &str,
 ) -> Step {
     let Some(record) = world.fault.awaiting_recovery() else { return Ok(()) };
-    let last = record.clock().unwrap_or_else(Instant::now);
+    let last_fault = record.clock().unwrap_or_else(Instant::now);
     for EarlierFault { began, health } in record.earlier.clone() {
-        let recovery = recovery_in(&health);
-        if recovery.held_since.is_some() || recovery.missed_at > Some(began + limit) {
-            time_taken(
-                Recovery { held_since: recovery.held_since.or(recovery.missed_at), ..recovery },
-                began,
-                limit,
-                what,
-            )?;
-        } else if last > began + limit {
+        let recovery = select_recovery(&health);
+        let deadline = began + limit;
+        let was_seen_late = recovery.missed_at.is_some_and(|missed_at| missed_at > deadline);
+        if recovery.held_since.is_some() || was_seen_late {
+            // A recovery that no poll saw took at least until the last poll that missed it.
+            let held_since = recovery.held_since.or(recovery.missed_at);
+            time_taken(Recovery { held_since, ..recovery }, began, limit, problem)?;
+        } else if last_fault > deadline {
             let reason =
                 "the step injected several faults, and did not wait for this recovery from each";
             milder::qualify(world, "timing only the last fault", reason);
@@ -93,8 +103,8 @@ fn time_earlier_faults(
     Ok(())
 }
 
-/// Whether polls have shown more than a busy machine causes: an end, a new role, or a problem that
-/// outlasted one poll.
+/// Whether polls have shown more than a busy machine causes: a process that ended, a new role, or a
+/// problem that outlasted one poll.
 fn is_evident(impact: Impact, recovery: Recovery) -> bool {
     impact == Impact::Hit || !recovery.missed_for.is_zero()
 }
@@ -102,8 +112,8 @@ fn is_evident(impact: Impact, recovery: Recovery) -> bool {
 fn qualify_unless_fault_is_evident(world: &mut World, run: &Run) {
     world.record_faults(run);
     let recovered = run.tracker.borrow().health.recovered;
-    if world.fault.awaiting_recovery().is_some_and(|record| !is_evident(record.on_redis, recovered))
-    {
+    let Some(record) = world.fault.awaiting_recovery() else { return };
+    if !is_evident(record.on_redis, recovered) {
         milder::qualify(
             world,
             "nothing restarted",
@@ -112,7 +122,8 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &Run) {
     }
 }
 
-/// Fails unless Redis is ready this long after its fault. Without one, the time counts from now.
+/// Fails unless Redis is ready this long after its fault. Without a fault, the time counts from
+/// now.
 pub(in crate::scenario::steps) async fn is_ready_within(
     world: &mut World,
     limit: Duration,
@@ -120,12 +131,16 @@ pub(in crate::scenario::steps) async fn is_ready_within(
     is_ready_within_limit_of(world, limit, "the document").await
 }
 
-/// `by` says where the limit comes from.
-pub(super) async fn is_ready_within_limit_of(world: &mut World, limit: Duration, by: &str) -> Step {
+/// Like [`is_ready_within`]. `source` tells the report where the limit comes from.
+pub(super) async fn is_ready_within_limit_of(
+    world: &mut World,
+    limit: Duration,
+    source: &str,
+) -> Step {
     if world.engine.run.is_none() {
         return world.redis_becomes_ready(Some(limit)).await;
     }
-    let so_far = updated_run(world).await?.tracker.borrow().health.ready;
+    let ready_so_far = updated_run(world).await?.tracker.borrow().health.ready;
     let Some(began) = start_clock(world) else {
         if world.fault.has_operation_before(world.step) {
             milder::qualify_unless_redis_was_hit(world, 0);
@@ -133,13 +148,15 @@ pub(super) async fn is_ready_within_limit_of(world: &mut World, limit: Duration,
         return world.redis_becomes_ready(Some(limit)).await;
     };
 
-    recovery_is_due(world, began, limit, by, None);
-    world.redis_becomes_ready(Some(time_left(so_far, began, limit))).await?;
+    recovery_is_due(world, began, limit, source, None);
+    world.redis_becomes_ready(Some(time_left(ready_so_far, began, limit))).await?;
+
     let run = world.run().await?;
     let ready = run.tracker.borrow().health.ready;
-    let what = "Redis was not ready";
-    let took = time_taken(ready, began, limit, what).map_err(|late| unless_stalled(&run, late))?;
-    time_earlier_faults(world, |health| health.ready, limit, what)
+    let problem = "Redis was not ready";
+    let took =
+        time_taken(ready, began, limit, problem).map_err(|late| unless_stalled(&run, late))?;
+    time_earlier_faults(world, |health| health.ready, limit, problem)
         .map_err(|late| unless_stalled(&run, late))?;
 
     qualify_unless_fault_is_evident(world, &run);
@@ -157,32 +174,38 @@ async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
     is_ready_within(world, limit.0).await
 }
 
-/// A master with `min-replicas-to-write` misses its replicas only after `min-replicas-max-lag`.
-/// Lets a lasting fault get that old.
+/// Waits until a lasting fault is old enough for the master to refuse writes, if it leaves the
+/// master too few replicas. A master with `min-replicas-to-write` misses its replicas only after
+/// `min-replicas-max-lag`.
 pub(in crate::scenario::steps) async fn await_delayed_refusal(
     world: &mut World,
     run: &Run,
 ) -> Step {
-    let Some(began) = world
-        .fault
-        .last_of_redis()
-        .and_then(|record| record.began)
-        .filter(|_| run.has_lasting_fault())
-    else {
-        return Ok(());
-    };
-    let master = run.master();
-    let setting = run.observation.borrow().shards[0].config.get("min-replicas-to-write").cloned();
-    let needed: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
-    // A fault without victims cuts links between any of the pods.
-    let is_free = |replica: &Member| !run.is_held(replica) && !run.held_pods().is_empty();
-    let view = run.view();
-    if !run.is_held(&master)
-        && view.replicas_of(&master).filter(|(replica, _)| is_free(replica)).count() < needed
-    {
+    let Some(record) = world.fault.last_of_redis() else { return Ok(()) };
+    let Some(began) = record.began else { return Ok(()) };
+    if run.has_lasting_fault() && may_lack_replicas(run) {
         run.pass(alone_at_most(run).saturating_sub(began.elapsed())).await?;
     }
     Ok(())
+}
+
+/// Whether the fault spares the master, but may leave it fewer replicas than
+/// `min-replicas-to-write`.
+fn may_lack_replicas(run: &Run) -> bool {
+    let master = run.master();
+    if run.is_held(&master) {
+        return false;
+    }
+
+    let setting = run.observation.borrow().shards[0].config.get("min-replicas-to-write").cloned();
+    let needed: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
+    // A fault without victims cuts links between any of the pods.
+    let unaffected = if run.held_pods().is_empty() {
+        0
+    } else {
+        run.view().replicas_of(&master).filter(|(replica, _)| !run.is_held(replica)).count()
+    };
+    unaffected < needed
 }
 
 declare!(redis_recovers: ChecksRecovery, IgnoresData);
@@ -197,29 +220,29 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     if !world.fault.has_acted_before(world.step) {
         return Err(Failure::broken("no earlier step injected a fault"));
     }
+
     let clock = start_clock(world);
     world.premise(Premise::Fault, clock.is_some());
     let began = clock.unwrap_or_else(Instant::now);
     recovery_is_due(world, began, limit, "the document", None);
     await_delayed_refusal(world, &run).await?;
 
-    let settling = await_recovery(&run, time_left(recovery_of(&run), began, limit)).await?;
-    let what = "Redis has not recovered";
-    if let Err(failure) = world
-        .is_settled(&run, &format!("{what} after {:.1} s", limit.as_secs_f64()), settling)
-        .await
-    {
+    let timeout = time_left(recovery_of(&run), began, limit);
+    let settling = await_recovery(&run, timeout).await?;
+    let problem = "Redis has not recovered";
+    let message = format!("{problem} after {:.1} s", limit.as_secs_f64());
+    if let Err(failure) = world.is_settled(&run, &message, settling).await {
         let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
-        let is_late = may_be_late
-            && await_recovery(&run, OVERTIME)
-                .await
-                .is_ok_and(|settling| settling.problems.is_empty());
-        return Err(failure.due_to(is_late.then_some(Circumstance::Late)));
+        if may_be_late && recovers_in_overtime(&run).await {
+            return Err(failure.due_to(Some(Circumstance::Late)));
+        }
+        return Err(failure);
     }
-    let took = time_taken(recovery_of(&run), began, limit, what)
+
+    let took = time_taken(recovery_of(&run), began, limit, problem)
         .map_err(|late| unless_stalled(&run, late))?;
     if !run.has_lasting_fault() {
-        time_earlier_faults(world, |health| health.recovered, limit, what)
+        time_earlier_faults(world, |health| health.recovered, limit, problem)
             .map_err(|late| unless_stalled(&run, late))?;
         world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;
     }
@@ -231,6 +254,8 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     Ok(())
 }
 
+/// Returns what polls have seen of the recovery. During a lasting fault, a master that accepts
+/// writes is enough.
 fn recovery_of(run: &Run) -> Recovery {
     let health = run.tracker.borrow().health;
     if run.has_lasting_fault() { health.writable } else { health.recovered }
@@ -243,41 +268,45 @@ async fn await_recovery(run: &Run, limit: Duration) -> Step<Settling> {
     Ok(run.await_goal(Goal::Recovered, Some(limit)).await?)
 }
 
-/// The outages of the last fault so far, which a bound on an answer must not leave out.
+async fn recovers_in_overtime(run: &Run) -> bool {
+    await_recovery(run, OVERTIME).await.is_ok_and(|settling| settling.problems.is_empty())
+}
+
+/// The outages that the last fault has caused so far. A time limit on the answer to a later request
+/// must count them too.
 #[derive(Debug, Default)]
 pub(in crate::scenario::steps) struct Downtime {
-    /// The step of the fault or of its healing.
+    /// The index of the step that caused the fault or healed it.
     pub(in crate::scenario::steps) step: usize,
+    /// How long polls saw no master that answers.
     pub(in crate::scenario::steps) of_master: Duration,
-    /// On a busy machine, polls are seconds apart.
+    /// The same with the gaps between the polls, which can be seconds on a busy machine.
     of_master_at_most: Duration,
+    /// How long each application had no ready pod.
     pub(in crate::scenario::steps) of_workloads: BTreeMap<ObjectKey, Duration>,
 }
 
 impl Downtime {
-    /// There is none if the fault lasts, or if a step has timed it.
+    /// Leaves out an outage that still lasts, and one of the master that a step has already timed.
     pub(in crate::scenario::steps) fn of_last_fault(world: &World) -> Self {
-        let is_fault = |record: &FaultRecord| {
-            record.is_healing || record.began.is_some() || record.has_hit_anything()
-        };
-        let Some((step, record)) = world.fault.records.iter().rfind(|(_, record)| is_fault(record))
+        let records = &world.fault.records;
+        let Some((step, record)) = records.iter().rfind(|(_, record)| is_fault_or_healing(record))
         else {
             return Self::default();
         };
+
         let mut downtime =
             Self { step: *step, of_workloads: record.pods.outages(), ..Self::default() };
         downtime.of_workloads.retain(|key, _| !world.fault.stopped.contains_key(key));
         let Some(run) = &world.engine.run else { return downtime };
-        downtime.of_workloads.retain(|key, _| {
-            run.deployment.servers.iter().all(|server| server.role.id.workload != *key)
-        });
+        for server in &run.deployment.servers {
+            downtime.of_workloads.remove(&server.role.id.workload);
+        }
 
-        let of_redis = world.fault.records.values().rfind(|record| record.on_redis != Impact::None);
-        let is_of_redis = record.on_redis != Impact::None || record.is_healing;
-        if is_of_redis
-            && !run.has_lasting_fault()
-            && of_redis.is_some_and(|record| !record.is_timed)
-        {
+        let concerns_redis = record.on_redis != Impact::None || record.is_healing;
+        let last_redis_fault = records.values().rfind(|record| record.on_redis != Impact::None);
+        let is_untimed = last_redis_fault.is_some_and(|record| !record.is_timed);
+        if concerns_redis && !run.has_lasting_fault() && is_untimed {
             let reachable = run.tracker.borrow().health.reachable;
             downtime.of_master = reachable.missed_for;
             downtime.of_master_at_most = reachable.missed_at_most;
@@ -285,9 +314,14 @@ impl Downtime {
         downtime
     }
 
+    /// Returns the longest time that the master or any application may have been down.
     pub(in crate::scenario::steps) fn longest(&self) -> Duration {
         self.of_workloads.values().copied().fold(self.of_master_at_most, Duration::max)
     }
+}
+
+fn is_fault_or_healing(record: &FaultRecord) -> bool {
+    record.is_healing || record.began.is_some() || record.has_hit_anything()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use crate::{
     plan::spec::declare,
     rules::logs,
     scenario::steps::{Failure, Step, World, faults::watch::updated_run, survival::inject_event},
-    survival::Event,
+    survival::{Event, run::Run},
 };
 use cucumber::{then, when};
 
@@ -16,16 +16,18 @@ async fn redis_is_rolled_out(world: &mut World) -> Step {
     world.steady_run().await?;
     world.stage.assumed.touch(Topic::Stop);
     let injected = inject_event(world, Event::Rollout).await;
-    let stuck = world.run().await?.observation.borrow().stuck_rollout.clone();
-    if let Some(reason) = stuck {
+
+    // A stuck rollout is reported before any failure of the injection.
+    let stuck_reason = world.run().await?.observation.borrow().stuck_rollout.clone();
+    if let Some(reason) = stuck_reason {
         let strategy = world.stage.redis_object()?.place_of("/spec/strategy");
-        return Err(Failure::violated_at(
-            strategy,
-            format!("the rollout does not finish: {reason}"),
-        )
-        .titled("the rollout of Redis does not finish"));
+        let message = format!("the rollout does not finish: {reason}");
+        return Err(
+            Failure::violated_at(strategy, message).titled("the rollout of Redis does not finish")
+        );
     }
     injected?;
+
     world.redis_becomes_ready(None).await
 }
 
@@ -40,20 +42,26 @@ async fn never_did_two_redis_serve(world: &mut World) -> Step {
         return Err(Failure::broken("no earlier step rolled Redis out"));
     }
     run.collect_evidence().await?;
+
+    let Some(evidence) = find_overlap(&run) else { return Ok(()) };
+    let strategy = world.stage.redis_object()?.place_of("/spec/strategy");
+    Err(Failure::violated_at(strategy, format!("two Redis served at once: {evidence}"))
+        .titled("two Redis served at once during the rollout"))
+}
+
+/// Returns the evidence that two Redis served at the same time, from the polls or from their logs.
+fn find_overlap(run: &Run) -> Option<String> {
     let observation = run.observation.borrow();
-    let polled =
-        observation.views.iter().find(|view| view.redis().count() > 1).map(ToString::to_string);
+    if let Some(view) = observation.views.iter().find(|view| view.redis().count() > 1) {
+        return Some(view.to_string());
+    }
+
     // Polls miss an overlap that is short, or during which one Redis answers late.
-    let logged = logs::overlap(
-        observation.logs.iter().filter(|log| log.container == run.plan.redis.server.id.name),
-    )
-    .map(|[old, new]| {
-        format!("their logs show that {} accepted connections before {} stopped", new.pod, old.pod)
-    });
-    let Some(evidence) = polled.or(logged) else { return Ok(()) };
-    Err(Failure::violated_at(
-        world.stage.redis_object()?.place_of("/spec/strategy"),
-        format!("two Redis served at once: {evidence}"),
-    )
-    .titled("two Redis served at once during the rollout"))
+    let container = &run.plan.redis.server.id.name;
+    let [old, new] =
+        logs::overlap(observation.logs.iter().filter(|log| log.container == *container))?;
+    Some(format!(
+        "their logs show that {} accepted connections before {} stopped",
+        new.pod, old.pod
+    ))
 }

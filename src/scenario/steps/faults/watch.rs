@@ -1,5 +1,8 @@
-//! Watches each step that may be a fault, and lets its rollout end before the next step looks at
-//! the result.
+//! Watches each step that may be a fault, and lets its rollout end before the next step checks the
+//! result.
+//!
+//! Any step can end a pod: a runbook, a command, or a variant of the manifests. So the pods are
+//! polled while the step runs, and the effect goes into the fault record that later checks read.
 
 use super::{
     pods::PodWatch,
@@ -33,9 +36,9 @@ use std::{
 };
 
 /// The pause between two polls during a step. Most requests are over before the first.
-const EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs a step by `call`, and records what it does.
+/// Runs a step through `call`, and records its effect on the deployment.
 pub(in crate::scenario::steps) async fn run_step(
     world: &mut World,
     step: &gherkin::Step,
@@ -43,10 +46,8 @@ pub(in crate::scenario::steps) async fn run_step(
 ) -> Step {
     let index = world.step;
     let role = world.stage.case.scenario.steps.with_roles().nth(index).map(|(_, role)| role);
-    if role == Some(StepType::When)
-        && !Property::OnlyWaits.is_of(step)
-        && !Property::KeepsAnswer.is_of(step)
-    {
+    let is_passive = Property::OnlyWaits.is_of(step) || Property::KeepsAnswer.is_of(step);
+    if role == Some(StepType::When) && !is_passive {
         record::current(world).started = Some(Instant::now());
     }
 
@@ -58,6 +59,7 @@ pub(in crate::scenario::steps) async fn run_step(
     result
 }
 
+/// Prepares the step, runs it, and polls the pods meanwhile if the step may end one.
 async fn watch_step(
     world: &mut World,
     step: &gherkin::Step,
@@ -67,9 +69,11 @@ async fn watch_step(
     let is_watched = world.stage.applied().is_ok()
         && world.stage.case.tagged_event().is_none()
         && !world.has_only_files();
-    let Some(target) = world.stage.standing().filter(|_| is_watched).map(Arc::clone) else {
-        return call(world).await;
+    let target = match world.stage.standing() {
+        Some(target) if is_watched => Arc::clone(target),
+        _ => return call(world).await,
     };
+
     let index = world.step;
     Box::pin(prepare_step(world, step)).await?;
 
@@ -78,11 +82,14 @@ async fn watch_step(
         let stopped = world.fault.stopped.keys().cloned().collect();
         pods = Some(PodWatch::start(target.as_ref(), world.stage.set()?.as_ref(), stopped).await?);
     }
+
     let evidence = world.evidence().clone();
     let result = tokio::select! {
         biased;
         result = call(world) => result,
-        never = watched(drop, poll_pods(pods.as_mut(), target.as_ref(), &evidence)) => match never {},
+        never = watched(drop, poll_pods(pods.as_mut(), target.as_ref(), &evidence)) => {
+            match never {}
+        }
     };
 
     record::update(world);
@@ -96,11 +103,13 @@ async fn watch_step(
     }
     if let Some(mut pods) = pods {
         log_failed_poll(&evidence, pods.poll(target.as_ref()).await);
-        keep_pods(world, index, pods, Property::InjectsFault.is_of(step));
+        record_pods(world, index, pods, Property::InjectsFault.is_of(step));
     }
     result
 }
 
+/// Waits for earlier rollouts, and takes the poll of Redis with which the effect of the step is
+/// compared.
 async fn prepare_step(world: &mut World, step: &gherkin::Step) -> Step {
     record::update(world);
     if !runs_during_rollout(world, step) {
@@ -114,6 +123,7 @@ async fn prepare_step(world: &mut World, step: &gherkin::Step) -> Step {
     if Property::AppliesManifests.is_of(step) {
         prepare_operation(world).await?;
     }
+
     let is_own_action = step.ty == StepType::When && !has_function(step);
     if is_own_action || Property::AppliesManifests.is_of(step) {
         poll_redis(world).await;
@@ -127,11 +137,11 @@ fn may_end_pods(step: &gherkin::Step) -> bool {
         DisturbsCluster, KeepsAnswer, OnlyWaits, RunsRunbook, SendsHttpRequest, SendsRedisCommand,
         SendsRequest,
     };
-    // The run sees what a Redis command does. A fault of the cluster may take its API server away.
-    if [KeepsAnswer, OnlyWaits, SendsRedisCommand, SendsHttpRequest, DisturbsCluster]
-        .iter()
-        .any(|property| property.is_of(step))
-    {
+
+    // The run sees the effect of a Redis command itself. A fault of the cluster may take its API
+    // server away.
+    let unwatched = [KeepsAnswer, OnlyWaits, SendsRedisCommand, SendsHttpRequest, DisturbsCluster];
+    if unwatched.iter().any(|property| property.is_of(step)) {
         return false;
     }
     step.ty == StepType::When || RunsRunbook.is_of(step) || SendsRequest.is_of(step)
@@ -141,12 +151,13 @@ fn may_end_pods(step: &gherkin::Step) -> bool {
 /// something over time.
 fn runs_during_rollout(world: &World, step: &gherkin::Step) -> bool {
     use Property::{AppliesManifests, Heals, OnlyWaits, RunsDocString, RunsRunbook, SendsRequest};
-    if [OnlyWaits, Heals, AppliesManifests, RunsDocString, RunsRunbook]
-        .iter()
-        .any(|property| property.is_of(step))
-    {
+
+    let about_rollouts = [OnlyWaits, Heals, AppliesManifests, RunsDocString, RunsRunbook];
+    if about_rollouts.iter().any(|property| property.is_of(step)) {
         return true;
     }
+
+    // The check of a request is the step after it.
     let check = if SendsRequest.is_of(step) {
         world.stage.case.scenario.steps.get(world.step + 1)
     } else {
@@ -155,20 +166,24 @@ fn runs_during_rollout(world: &World, step: &gherkin::Step) -> bool {
     check.and_then(|check| Check::of_step(&check.value)).is_some_and(|check| check.wait != Wait::No)
 }
 
-fn keep_pods(world: &mut World, step: usize, pods: PodWatch, is_injected: bool) {
+/// Stores the watched pods in the record of the step, and notes whether Redis was hit.
+fn record_pods(world: &mut World, step: usize, pods: PodWatch, is_injected: bool) {
     let redis = world.stage.redis().ok().map(|redis| redis.workload);
     let has_redis_lost_pods = pods.outages().keys().any(|key| Some(key) == redis.as_ref());
     let has_no_run = world.engine.run.is_none();
+
     let record = world.fault.records.entry(step).or_default();
     let is_unknown_to_run = record.began.is_some() && (is_injected || has_no_run);
     if has_redis_lost_pods && is_unknown_to_run {
         record.on_redis = Impact::Hit;
     }
+
     // A built-in fault or healing waits for as much as its step says.
-    record.is_rolled_out = is_injected || record.is_healing && !record.is_operation;
+    record.is_rolled_out = is_injected || (record.is_healing && !record.is_operation);
     record.pods = pods;
 }
 
+/// Polls the pods until the future is dropped.
 async fn poll_pods(
     pods: Option<&mut PodWatch>,
     target: &dyn Target,
@@ -176,7 +191,7 @@ async fn poll_pods(
 ) -> Infallible {
     let Some(pods) = pods else { return std::future::pending().await };
     loop {
-        pause(EVERY).await;
+        pause(POLL_INTERVAL).await;
         log_failed_poll(evidence, pods.poll(target).await);
     }
 }
@@ -189,7 +204,8 @@ fn log_failed_poll<T>(evidence: &Evidence, polled: Result<T, impl Display>) {
     }
 }
 
-/// Does what later checks need before a step that is run for its effect.
+/// Prepares for an operation, which is a step that is run for its effect, such as a runbook. Later
+/// checks need the listeners and the writes from before it.
 pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> Step {
     mark_operation(world);
     if world.engine.run.is_none() {
@@ -215,28 +231,28 @@ pub(in crate::scenario::steps) async fn poll_redis(world: &World) {
     }
 }
 
-/// The present step acts now. Whatever differs from the last poll is its effect.
-pub(in crate::scenario::steps) fn watch_redis(world: &mut World, what: &str) {
+/// Records that the current step acts now. Any difference from the last poll counts as its effect.
+pub(in crate::scenario::steps) fn watch_redis(world: &mut World, action: &str) {
     record::update(world);
     record::current(world).acted = Some(Instant::now());
     let Some(run) = world.engine.run.clone() else { return };
 
     let is_operation = record::current(world).is_operation;
-    if is_operation && world.fault.last_of_redis().is_some_and(|record| record.checked_by.is_some())
-    {
+    if is_operation && is_last_fault_checked(world) {
         run.tracker.borrow_mut().forget_action();
     }
-    let is_command = world
-        .stage
-        .case
-        .scenario
-        .steps
-        .get(world.step)
-        .is_some_and(|step| Property::SendsRedisCommand.is_of(step));
-    tracker::watch_action(&run, world.step, what, is_operation || !is_command);
+
+    let step = world.stage.case.scenario.steps.get(world.step);
+    let is_command = step.is_some_and(|step| Property::SendsRedisCommand.is_of(step));
+    tracker::watch_action(&run, world.step, action, is_operation || !is_command);
 }
 
-/// Polls Redis beside other work, which may use the world.
+/// Whether a `Then` has followed the last fault of Redis.
+fn is_last_fault_checked(world: &mut World) -> bool {
+    world.fault.last_of_redis().is_some_and(|record| record.checked_by.is_some())
+}
+
+/// Polls Redis while other work runs. It does not borrow the `World`, so that work may use it.
 pub(in crate::scenario::steps) struct RedisPoller {
     run: Option<Rc<Run>>,
     evidence: Evidence,
@@ -247,8 +263,8 @@ impl RedisPoller {
         Self { run: world.engine.run.clone(), evidence: world.evidence().clone() }
     }
 
-    /// One that polls only while the recovery from a fault has not been seen. Its connections would
-    /// change what other requests count.
+    /// Returns a poller that does nothing if the recovery from a fault has been seen, unless the
+    /// step is an operation. Its connections would change what other requests count.
     pub(in crate::scenario::steps) fn until_recovery(world: &World) -> Self {
         let mut poller = Self::of(world);
         let is_operation =
@@ -263,10 +279,11 @@ impl RedisPoller {
         poller
     }
 
+    /// Runs `work`, and polls until it is done.
     pub(in crate::scenario::steps) async fn during<T>(self, work: impl Future<Output = T>) -> T {
         tokio::select! {
             biased;
-            done = work => done,
+            output = work => output,
             never = watched(drop, self.keep_polling()) => match never {},
         }
     }
@@ -274,13 +291,14 @@ impl RedisPoller {
     async fn keep_polling(&self) -> Infallible {
         let Some(run) = &self.run else { return std::future::pending().await };
         loop {
-            pause(EVERY).await;
+            pause(POLL_INTERVAL).await;
             log_failed_poll(&self.evidence, run.poll().await);
         }
     }
 }
 
-/// The run, with the records as they are now. A check of survival or recovery starts with this.
+/// Returns the run after bringing the fault records up to date. A check of survival or recovery
+/// starts with this.
 pub(in crate::scenario::steps) async fn updated_run(world: &mut World) -> Step<Rc<Run>> {
     let run = world.run().await?;
     Box::pin(tracker::await_effect(&run)).await?;
@@ -294,9 +312,10 @@ pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Ste
         .fault
         .records
         .range(..world.step)
-        .filter(|(_, one)| !one.is_rolled_out)
+        .filter(|(_, record)| !record.is_rolled_out)
         .map(|(step, _)| *step)
         .collect();
+
     let mut has_waited = false;
     for step in steps {
         let record = world.fault.records.entry(step).or_default();
@@ -310,10 +329,13 @@ pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Ste
         world.fault.records.entry(step).or_default().pods = pods;
         has_waited |= waited?;
     }
+
     record::update(world);
     Ok(has_waited)
 }
 
+/// Waits until the rollout of these pods finishes or is stuck, and records why it is stuck. Returns
+/// whether a rollout was under way.
 async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> Step<bool> {
     let target = world.stage.target().await?;
     if pods.rollout(target.as_ref()).await?.is_none() {
@@ -324,29 +346,46 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> Step<bool> {
         world.run().await?;
     }
 
-    let mut progress = (0, 0);
-    let mut advanced = Instant::now();
-    let waiting = poll(EVERY, async || {
-        let Some(rollout) = pods.rollout(target.as_ref()).await? else {
-            return Step::Ok(Poll::Ready(None));
-        };
-        if rollout.progress != progress {
-            progress = rollout.progress;
-            advanced = Instant::now();
-        }
-        let what = format!("the rollout of {}", rollout.workload);
-        let left = time_for_a_pod(world, &rollout.workload)?.saturating_sub(advanced.elapsed());
-        Ok(match rollout.obstacle {
-            Some(obstacle) => Poll::Ready(Some(format!("{what} does not finish: {obstacle}"))),
-            None if left.is_zero() => Poll::Ready(Some(format!(
-                "{what} has replaced no pod for {} s",
-                advanced.elapsed().as_secs()
-            ))),
-            None => Poll::Pending(what, left),
-        })
-    });
+    let mut last = LastRolloutProgress { progress: (0, 0), seen_at: Instant::now() };
+    let waiting =
+        poll(POLL_INTERVAL, async || poll_rollout(world, target.as_ref(), pods, &mut last).await);
     world.fault.stuck_rollout = RedisPoller::of(world).during(waiting).await?;
     Ok(true)
+}
+
+/// The last change in the progress of a rollout.
+struct LastRolloutProgress {
+    /// How many old pods are left, and how many of them are terminating.
+    progress: (usize, usize),
+    seen_at: Instant,
+}
+
+/// Polls the rollout once. It is ready with `None` if the rollout has finished, and with the reason
+/// if the rollout is stuck.
+async fn poll_rollout(
+    world: &World,
+    target: &dyn Target,
+    pods: &mut PodWatch,
+    last: &mut LastRolloutProgress,
+) -> Step<Poll<Option<String>>> {
+    let Some(rollout) = pods.rollout(target).await? else {
+        return Ok(Poll::Ready(None));
+    };
+    if rollout.progress != last.progress {
+        *last = LastRolloutProgress { progress: rollout.progress, seen_at: Instant::now() };
+    }
+
+    let subject = format!("the rollout of {}", rollout.workload);
+    let timeout = time_for_a_pod(world, &rollout.workload)?;
+    let time_left = timeout.saturating_sub(last.seen_at.elapsed());
+    if let Some(obstacle) = rollout.obstacle {
+        return Ok(Poll::Ready(Some(format!("{subject} does not finish: {obstacle}"))));
+    }
+    if time_left.is_zero() {
+        let seconds = last.seen_at.elapsed().as_secs();
+        return Ok(Poll::Ready(Some(format!("{subject} has replaced no pod for {seconds} s"))));
+    }
+    Ok(Poll::Pending(subject, time_left))
 }
 
 /// How long the manifests let a pod of this workload take to stop and to start.
@@ -360,13 +399,14 @@ fn time_for_a_pod(world: &World, key: &ObjectKey) -> Step<Duration> {
     Ok(world.stage.default_timeout() + start_time(&workload) + grace)
 }
 
-/// Polls the pods of each operation, and says why old ones still run.
+/// Polls the pods of each operation, and returns why old ones still run. `None` if no rollout is
+/// left.
 pub(super) async fn unfinished_rollout(world: &mut World) -> Step<Option<String>> {
     let Some(target) = world.stage.standing().map(Arc::clone) else { return Ok(None) };
     for record in world.fault.records.values_mut().filter(|record| record.is_operation) {
-        let may_be_left = !record.is_rolled_out || world.fault.stuck_rollout.is_some();
+        let may_be_unfinished = !record.is_rolled_out || world.fault.stuck_rollout.is_some();
         if let Some(rollout) = record.pods.rollout(target.as_ref()).await?
-            && may_be_left
+            && may_be_unfinished
         {
             let under_way = format!("the rollout of {} had not finished", rollout.workload);
             return Ok(Some(world.fault.stuck_rollout.clone().unwrap_or(under_way)));

@@ -2,6 +2,7 @@
 
 use crate::{
     base::wait::Look,
+    manifest::ObjectKey,
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
@@ -17,16 +18,17 @@ use serde_json::json;
 pub(super) async fn start_stopped_workloads(world: &mut World) -> Step {
     let stopped = std::mem::take(&mut world.fault.stopped);
     for (key, replicas) in &stopped {
-        world
-            .stage
-            .target()
-            .await?
-            .patch(key, &json!({ "spec": { "replicas": replicas } }))
-            .await?;
+        scale(world, key, *replicas).await?;
     }
     for key in stopped.keys() {
         world.stage.ready_pods(key, |_| Ok(true)).await?;
     }
+    Ok(())
+}
+
+async fn scale(world: &mut World, workload: &ObjectKey, replicas: u64) -> Step {
+    let target = world.stage.target().await?;
+    target.patch(workload, &json!({ "spec": { "replicas": replicas } })).await?;
     Ok(())
 }
 
@@ -41,27 +43,29 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
             "{key} runs Redis; name it by its role, such as: When the master is stopped"
         )));
     }
-    if !matches!(key.kind.as_str(), "Deployment" | "StatefulSet")
-        || world.fault.stopped.contains_key(&key)
-    {
+    let is_scalable = matches!(key.kind.as_str(), "Deployment" | "StatefulSet");
+    if !is_scalable || world.fault.stopped.contains_key(&key) {
         return Err(Failure::broken(format!(
             "{key} cannot be stopped: only a running Deployment, StatefulSet or Compose service \
              can"
         )));
     }
     world.stage.has_a_program(&key, &key.name)?;
+
     let replicas = world.stage.ready_pods(&key, |_| Ok(true)).await?.len() as u64;
     a_fault_begins(world, &format!("{name} is stopped"));
-    world.stage.target().await?.patch(&key, &json!({ "spec": { "replicas": 0 } })).await?;
-    let poll = async |target: &dyn Target| {
-        let left = pods_of(target, &key).await?.len();
-        Ok(if left == 0 { Look::Ready(()) } else { Look::NotYet(format!("{left} are left")) })
-    };
-    let gone = world
-        .stage
-        .watch(2 * world.stage.default_timeout(), format!("the pods of {key} to be gone"), poll)
-        .await;
-    gone.map_err(|late| late.undecided_if(Some("the fault did not take effect".into())))?;
+    scale(world, &key, 0).await?;
+
+    let timeout = 2 * world.stage.default_timeout();
+    let poll = async |target: &dyn Target| poll_pods_gone(target, &key).await;
+    let gone = world.stage.watch(timeout, format!("the pods of {key} to be gone"), poll).await;
+    gone.map_err(|failure| failure.undecided_if(Some("the fault did not take effect".into())))?;
+
     world.fault.stopped.insert(key, replicas);
     Ok(())
+}
+
+async fn poll_pods_gone(target: &dyn Target, workload: &ObjectKey) -> Step<Look<()>> {
+    let left = pods_of(target, workload).await?.len();
+    Ok(if left == 0 { Look::Ready(()) } else { Look::NotYet(format!("{left} are left")) })
 }

@@ -1,4 +1,5 @@
-//! Steps about claims and storage classes.
+//! Steps about PersistentVolumeClaims: binding, storage classes and resizing. The steps that apply
+//! a variant of the manifests are here too.
 
 use crate::{
     base::wait::Look,
@@ -14,9 +15,13 @@ use cucumber::{given, then, when};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The scheduler takes up again after five minutes at the latest what it has put aside; then a
-/// volume is made.
-const SCHEDULER: Duration = Duration::from_secs(5 * 60 + 60);
+/// The scheduler retries an unschedulable pod after five minutes at the latest. One more minute is
+/// for provisioning the volume.
+const SCHEDULER_RETRY_TIMEOUT: Duration = Duration::from_secs(5 * 60 + 60);
+/// How long to wait for the event that explains a pending claim.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a volume may take to grow after the patch was accepted.
+const RESIZE_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn claim_key(namespace: &str, name: &str) -> ObjectKey {
     ObjectKey {
@@ -26,18 +31,19 @@ fn claim_key(namespace: &str, name: &str) -> ObjectKey {
     }
 }
 
-/// The claim as the manifests have it.
-fn claim(world: &World, namespace: &str, name: &str) -> Step<Object> {
+/// Returns the claim as it is written in the manifests.
+fn written_claim(world: &World, namespace: &str, name: &str) -> Step<Object> {
     let key = claim_key(namespace, name);
-    world.stage.written()?.get(&key).cloned().ok_or_else(|| missing(world, &key))
+    world.stage.written()?.get(&key).cloned().ok_or_else(|| missing_claim(world, &key))
 }
 
-/// The claim is not in the manifests: what Redis has instead is where to look.
-fn missing(world: &World, key: &ObjectKey) -> Failure {
+/// The failure for a claim that is not in the manifests. It points to the volume that Redis has
+/// instead.
+fn missing_claim(world: &World, key: &ObjectKey) -> Failure {
     match world.stage.redis() {
         Ok(_) => Failure::violated(format!("there is no {key} in the manifests"))
             .pointing_to(world.stage.place_of_data()),
-        Err(without_redis) => without_redis,
+        Err(no_redis) => no_redis,
     }
 }
 
@@ -50,50 +56,64 @@ async fn the_claim_is_bound(
     namespace: String,
     seconds: u64,
 ) -> Step {
-    let change = format!("Add the claim {namespace}/{name} to the manifests.");
-    let key = claim(world, &namespace, &name).map_err(|missing| missing.fixed_by(change))?.key();
+    let fix = format!("Add the claim {namespace}/{name} to the manifests.");
+    let key =
+        written_claim(world, &namespace, &name).map_err(|failure| failure.fixed_by(fix))?.key();
     let target = world.stage.target().await?;
-    let poll = async |target: &dyn Target| {
-        let phase = target.get(&key).await?.unwrap_or_default()["status"]["phase"].take();
-        let event = last_event(&target.list("Event", Some(&key.namespace)).await?, &key);
-        Ok(if phase == "Bound" {
-            Look::Ready(())
-        } else {
-            Look::NotYet(format!("it is {phase}; {event}"))
-        })
+
+    let timeout = Duration::from_secs(seconds);
+    let poll = async |target: &dyn Target| poll_bound(target, &key).await;
+    let Err(failure) = world.stage.watch(timeout, format!("{key} to be bound"), poll).await else {
+        return Ok(());
     };
-    match world.stage.watch(Duration::from_secs(seconds), format!("{key} to be bound"), poll).await
-    {
-        Err(late) if is_overlooked(target.as_ref(), &key).await? => {
-            world.stage.watch(SCHEDULER, format!("{key} to be bound"), poll).await?;
-            world.stage.note(format!(
-                "bound after the scheduler had taken its pod up again, which it had put aside: \
-                 {late}"
-            ));
-            Ok(())
-        }
-        bound => bound,
+    if !scheduler_missed_class(target.as_ref(), &key).await? {
+        return Err(failure);
+    }
+
+    world.stage.watch(SCHEDULER_RETRY_TIMEOUT, format!("{key} to be bound"), poll).await?;
+    world.stage.note(format!(
+        "bound after the scheduler had taken its pod up again, which it had put aside: {failure}"
+    ));
+    Ok(())
+}
+
+async fn poll_bound(target: &dyn Target, key: &ObjectKey) -> Step<Look<()>> {
+    let phase = live_phase(target, key).await?;
+    let event = last_event(&target.list("Event", Some(&key.namespace)).await?, key);
+    if phase == "Bound" {
+        Ok(Look::Ready(()))
+    } else {
+        Ok(Look::NotYet(format!("it is {phase}; {event}")))
     }
 }
 
-/// Whether a pod was put aside since its claim had no class, which it has now: the two news reach
-/// the scheduler by different statuses, and the one that would have woken it may come first.
-async fn is_overlooked(target: &dyn Target, key: &ObjectKey) -> Step<bool> {
+/// Returns `status.phase` of the claim in the cluster, or null if it has none.
+async fn live_phase(target: &dyn Target, key: &ObjectKey) -> Step<Value> {
+    let mut claim = target.get(key).await?.unwrap_or_default();
+    Ok(claim["status"]["phase"].take())
+}
+
+/// Whether a pod is still unschedulable from the time when its claim had no storage class, although
+/// the claim has one now. The two updates reach the scheduler separately, and the one that would
+/// trigger a retry may come first.
+async fn scheduler_missed_class(target: &dyn Target, key: &ObjectKey) -> Step<bool> {
     let claim = target.get(key).await?.unwrap_or_default();
     let pods = target.list("Pod", Some(&key.namespace)).await?;
-    let waits = |pod: &Value| {
-        let condition = json::condition(pod, "PodScheduled")
-            .and_then(|condition| condition["message"].as_str());
-        condition
-            .is_some_and(|message| message.contains("unbound immediate PersistentVolumeClaims"))
-    };
-    // Of such a class no claim is bound before its pod has a node: what the scheduler says is older
-    // than the class.
     let classes = target.list("StorageClass", None).await?;
+
     let class =
         classes.iter().find(|class| class["metadata"]["name"] == claim["spec"]["storageClassName"]);
-    Ok(class.is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer")
-        && pods.iter().any(waits))
+    // With this mode, no claim is bound before its pod has a node. So a message of the scheduler
+    // about an immediate claim is older than the class.
+    let binds_late =
+        class.is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer");
+    Ok(binds_late && pods.iter().any(waits_for_immediate_claim))
+}
+
+fn waits_for_immediate_claim(pod: &Value) -> bool {
+    json::condition(pod, "PodScheduled")
+        .and_then(|condition| condition["message"].as_str())
+        .is_some_and(|message| message.contains("unbound immediate PersistentVolumeClaims"))
 }
 
 /// A PersistentVolumeClaim with this storage class must have a volume.
@@ -118,37 +138,48 @@ async fn the_claim_is_pending(
     world: &mut World,
     name: String,
     namespace: String,
-    words: String,
+    text: String,
 ) -> Step {
     let key = claim_key(&namespace, &name);
-    let poll = async |target: &dyn Target| {
-        let phase = target.get(&key).await?.unwrap_or_default()["status"]["phase"].take();
-        if phase != "Pending" {
-            let set = world.stage.set()?;
-            let mut failure = Failure::violated(format!("{key} is {phase}, not Pending"));
-            if let Some(class) =
-                set.get(&key).and_then(|claim| claim.json["spec"]["storageClassName"].as_str())
-            {
-                failure = failure.titled(&format!(
-                    "the claim {name} names the storage class {class:?} and is {phase}, not \
-                     Pending"
-                ));
-            }
-            let place = set
-                .get(&key)
-                .map(|claim| claim.place_of("/spec/storageClassName"))
-                .or_else(|| world.stage.place_of_data());
-            return Err(failure.pointing_to(place));
-        }
-        let event = last_event(&target.list("Event", Some(&namespace)).await?, &key);
-        Ok(if event.contains(&words) { Look::Ready(event) } else { Look::NotYet(event) })
-    };
-    let event = world
-        .stage
-        .watch(Duration::from_secs(30), format!("an event of {key} that names {words:?}"), poll)
-        .await?;
+    let awaited = format!("an event of {key} that names {text:?}");
+    let poll = async |target: &dyn Target| poll_pending_event(world, target, &key, &text).await;
+    let event = world.stage.watch(EVENT_TIMEOUT, awaited, poll).await?;
+
     world.stage.note(format!("{key} is Pending: {event}"));
     Ok(())
+}
+
+/// Ready with the last event of the claim once that contains `text`. Fails if the claim is not
+/// pending.
+async fn poll_pending_event(
+    world: &World,
+    target: &dyn Target,
+    key: &ObjectKey,
+    text: &str,
+) -> Step<Look<String>> {
+    require_pending(world, key, &live_phase(target, key).await?)?;
+
+    let event = last_event(&target.list("Event", Some(&key.namespace)).await?, key);
+    Ok(if event.contains(text) { Look::Ready(event) } else { Look::NotYet(event) })
+}
+
+fn require_pending(world: &World, key: &ObjectKey, phase: &Value) -> Step {
+    if *phase == "Pending" {
+        return Ok(());
+    }
+
+    let set = world.stage.set()?;
+    let mut failure = Failure::violated(format!("{key} is {phase}, not Pending"));
+    let Some(claim) = set.get(key) else {
+        return Err(failure.pointing_to(world.stage.place_of_data()));
+    };
+    if let Some(class) = claim.json["spec"]["storageClassName"].as_str() {
+        failure = failure.titled(&format!(
+            "the claim {} names the storage class {class:?} and is {phase}, not Pending",
+            key.name
+        ));
+    }
+    Err(failure.pointing_to(Some(claim.place_of("/spec/storageClassName"))))
 }
 
 declare!(applied_without_the_claim: Names(1, "claim"));
@@ -156,29 +187,25 @@ declare!(applied_without_the_claim: Names(1, "claim"));
 #[when(expr = "the manifests are applied without the claim {string}")]
 async fn applied_without_the_claim(world: &mut World, name: String) -> Step {
     let set = world.stage.take_set(".").await?;
-    let rest: Vec<Object> =
-        set.objects.iter().filter(|object| !is_claim(object, &name)).cloned().collect();
     if !world.stage.written()?.objects.iter().any(|object| is_claim(object, &name)) {
         let failure = Failure::violated(format!(
             "there is no claim {name} in the manifests that could come later"
         ));
         return Err(failure.pointing_to(world.stage.place_of_data()));
     }
-    world.stage.apply(&rest).await
+
+    let other_objects: Vec<Object> =
+        set.objects.iter().filter(|object| !is_claim(object, &name)).cloned().collect();
+    world.stage.apply(&other_objects).await
 }
 
 declare!(the_claim_is_applied_as_well: Names(1, "claim"));
 /// Applies the PersistentVolumeClaim that an earlier step left out.
 #[when(expr = "the claim {string} is applied as well")]
 async fn the_claim_is_applied_as_well(world: &mut World, name: String) -> Step {
-    let claims: Vec<Object> = world
-        .stage
-        .set()?
-        .objects
-        .iter()
-        .filter(|object| is_claim(object, &name))
-        .cloned()
-        .collect();
+    let set = world.stage.set()?;
+    let claims: Vec<Object> =
+        set.objects.iter().filter(|object| is_claim(object, &name)).cloned().collect();
     world.stage.apply(&claims).await
 }
 
@@ -201,37 +228,40 @@ async fn the_variant_changes_only_the_class(
     let base = world.stage.rendered(".").await?;
     let changed = world.stage.read_set(&variant).await?;
     let differences = base.differences(changed.as_ref());
-    let is_named = |object: &Object| {
+
+    let has_class_already = base.objects.iter().any(|object| {
         is_claim(object, &name) && object.json["spec"]["storageClassName"] == class.as_str()
-    };
-    if differences.is_empty() && base.objects.iter().any(is_named) {
+    });
+    if differences.is_empty() && has_class_already {
         world.stage.note(format!("the manifests name the class {class} already"));
         return Ok(());
     }
+
     let [difference] = &differences[..] else {
-        let all: Vec<String> = differences.iter().map(ToString::to_string).collect();
-        return Err(Failure::violated(format!("{} fields differ: {}", all.len(), all.join("; ")))
-            .titled(&format!(
-                "the variant changes {} fields, expected only the storage class",
-                all.len()
-            )));
+        let count = differences.len();
+        let fields: Vec<String> = differences.iter().map(ToString::to_string).collect();
+        let title = format!("the variant changes {count} fields, expected only the storage class");
+        let failure = Failure::violated(format!("{count} fields differ: {}", fields.join("; ")));
+        return Err(failure.titled(&title));
     };
-    let to = difference.after.as_ref().and_then(Value::as_str).unwrap_or_default();
-    if difference.key.name == name && difference.pointer == "/spec/storageClassName" && to == class
-    {
+
+    let changes_class =
+        difference.key.name == name && difference.pointer == "/spec/storageClassName";
+    let new_value = difference.after.as_ref().and_then(Value::as_str).unwrap_or_default();
+    if changes_class && new_value == class {
         return Ok(());
     }
+
     let place = changed.get(&difference.key).map(|object| object.place_of(&difference.pointer));
-    let failure = Failure::violated(format!("it changes {difference}")).standing_at(place);
-    let failure =
-        failure.titled("the variant changes another field than the storage class of the claim");
-    if difference.key.name != name || difference.pointer != "/spec/storageClassName" {
+    let failure = Failure::violated(format!("it changes {difference}"))
+        .standing_at(place)
+        .titled("the variant changes another field than the storage class of the claim");
+    if !changes_class {
         return Err(failure);
     }
-    let failure = failure.titled("the variant sets another storage class than expected");
-    Err(failure.titled(&format!(
-        "the variant {variant} sets the storage class {to:?}, expected {class:?}"
-    )))
+    let title =
+        format!("the variant {variant} sets the storage class {new_value:?}, expected {class:?}");
+    Err(failure.titled("the variant sets another storage class than expected").titled(&title))
 }
 
 declare!(the_claim_is_patched: Names(1, "claim"));
@@ -244,42 +274,48 @@ async fn the_claim_is_patched(
     namespace: String,
     size: String,
 ) -> Step {
-    let (key, target) = (claim(world, &namespace, &name)?.key(), world.stage.target().await?);
-    let before = target.get(&key).await?.ok_or_else(|| missing(world, &key))?;
+    let key = written_claim(world, &namespace, &name)?.key();
+    let target = world.stage.target().await?;
+    let claim = target.get(&key).await?.ok_or_else(|| missing_claim(world, &key))?;
+    require_original_provisioner(world, &claim)?;
+
+    let capacity = &claim["status"]["capacity"]["storage"];
+    if is_at_least(capacity, &size) {
+        return Err(Failure::broken(format!(
+            "{key} holds {capacity} before the patch, so that growing to {size} cannot be tested"
+        )));
+    }
+
+    let patch = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
+    let refusal = match target.patch(&key, &patch).await {
+        Ok(_) => None,
+        Err(TargetError::Refused { reason, .. }) => Some(reason),
+        Err(error) => return Err(error.into()),
+    };
+    world.data.growth = Some(Growth { key, size, old_capacity: capacity.clone(), refusal });
+    Ok(())
+}
+
+/// Fails as unsupported if the storage class of the claim allows expansion, but was applied with
+/// another provisioner than the manifests name.
+fn require_original_provisioner(world: &World, claim: &Value) -> Step {
     let class = ObjectKey {
         kind: "StorageClass".into(),
         namespace: String::new(),
-        name: json::text(&before, "/spec/storageClassName").into(),
+        name: json::text(claim, "/spec/storageClassName").into(),
     };
-    if let (Some(written), Some(applied)) =
-        (world.stage.written()?.get(&class), world.stage.set()?.get(&class))
-        && written.json["allowVolumeExpansion"] == true
-        && written.json["provisioner"] != applied.json["provisioner"]
-    {
+    let written_set = world.stage.written()?;
+    let applied_set = world.stage.set()?;
+    let Some(written) = written_set.get(&class) else { return Ok(()) };
+    let Some(applied) = applied_set.get(&class) else { return Ok(()) };
+
+    let allows_expansion = written.json["allowVolumeExpansion"] == true;
+    if allows_expansion && written.json["provisioner"] != applied.json["provisioner"] {
         return Err(Failure::unsupported(
             Capability::VolumeExpansion,
             format!("this cluster lacks the provisioner of {class}"),
         ));
     }
-    if is_at_least(&before["status"]["capacity"]["storage"], &size) {
-        return Err(Failure::broken(format!(
-            "{key} holds {} before the patch, so that growing to {size} cannot be tested",
-            before["status"]["capacity"]["storage"]
-        )));
-    }
-    let answer = target
-        .patch(&key, &json!({ "spec": { "resources": { "requests": { "storage": size } } } }))
-        .await;
-    let refusal = match answer {
-        Err(TargetError::Refused { reason, .. }) => Some(reason),
-        answer => answer.map(|_| None)?,
-    };
-    world.data.growth = Some(Growth {
-        key,
-        size,
-        before: before["status"]["capacity"]["storage"].clone(),
-        refusal,
-    });
     Ok(())
 }
 
@@ -287,8 +323,10 @@ async fn the_claim_is_patched(
 #[derive(Debug)]
 pub(in crate::scenario::steps) struct Growth {
     key: ObjectKey,
+    /// The requested size, such as `20Gi`.
     size: String,
-    before: Value,
+    old_capacity: Value,
+    /// Why the API server refused the patch. `None` if it accepted it.
     refusal: Option<String>,
 }
 
@@ -297,16 +335,15 @@ pub(in crate::scenario::steps) struct Growth {
 /// resize volumes.
 #[then("the volume has grown, or the patch was refused with a reason")]
 async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
-    let growth = world
-        .data
-        .growth
-        .take()
-        .ok_or_else(|| Failure::broken("no claim was patched by an earlier step"))?;
-    if let Some(reason) = growth.refusal {
+    let Some(growth) = world.data.growth.take() else {
+        return Err(Failure::broken("no claim was patched by an earlier step"));
+    };
+
+    if let Some(reason) = &growth.refusal {
         if reason.trim().is_empty() {
             return Err(Failure::violated("the patch was refused without a reason"));
         }
-        if !is_about_growing(&reason) {
+        if !is_about_growing(reason) {
             return Err(Failure::broken(format!(
                 "the patch is refused for another reason than that the class cannot grow: {reason}"
             )));
@@ -314,25 +351,29 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
         world.stage.note(format!("the patch to {} is refused: {reason}", growth.size));
         return Ok(());
     }
-    let poll = async |target: &dyn Target| {
-        let capacity =
-            target.get(&growth.key).await?.unwrap_or_default()["status"]["capacity"]["storage"]
-                .take();
-        let seen = format!(
-            "the patch was accepted and the capacity is {capacity}, before it was {}",
-            growth.before
-        );
-        Ok(if capacity == growth.size.as_str() { Look::Ready(()) } else { Look::NotYet(seen) })
-    };
+
     let place =
         world.stage.set()?.get(&growth.key).map(|claim| claim.place_of("/spec/storageClassName"));
-    let grown = world
-        .stage
-        .watch(Duration::from_secs(20), format!("{} to hold {}", growth.key, growth.size), poll)
-        .await;
-    grown.map_err(|late| late.standing_at(place))?;
+    let awaited = format!("{} to hold {}", growth.key, growth.size);
+    let poll = async |target: &dyn Target| poll_capacity(target, &growth).await;
+    let grown = world.stage.watch(RESIZE_TIMEOUT, awaited, poll).await;
+    grown.map_err(|failure| failure.standing_at(place))?;
+
     world.stage.note(format!("the claim has grown to {}", growth.size));
     Ok(())
+}
+
+/// Ready once the claim has the requested size.
+async fn poll_capacity(target: &dyn Target, growth: &Growth) -> Step<Look<()>> {
+    let mut claim = target.get(&growth.key).await?.unwrap_or_default();
+    let capacity = claim["status"]["capacity"]["storage"].take();
+    if capacity == growth.size.as_str() {
+        return Ok(Look::Ready(()));
+    }
+    Ok(Look::NotYet(format!(
+        "the patch was accepted and the capacity is {capacity}, before it was {}",
+        growth.old_capacity
+    )))
 }
 
 declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods, Names(1, "variant"));
@@ -362,15 +403,14 @@ async fn applied_with_the_document_s_change_alone(world: &mut World) -> Step {
     world.stage.apply_changed(".", |_, set| persist_literally(set)).await
 }
 
-/// Whether a live quantity is no smaller than another.
-fn is_at_least(quantity: &Value, other: &str) -> bool {
-    Quantity::of(quantity)
-        .ok()
-        .zip(other.parse::<Quantity>().ok())
-        .is_some_and(|(quantity, other)| quantity >= other)
+/// Whether a quantity of a live object is at least `minimum`. False if either is no quantity.
+fn is_at_least(quantity: &Value, minimum: &str) -> bool {
+    let Ok(quantity) = Quantity::of(quantity) else { return false };
+    minimum.parse::<Quantity>().is_ok_and(|minimum| quantity >= minimum)
 }
 
-/// API servers answer "… must support resize" or "… does not allow volume expansion".
+/// Whether a refusal says that the storage class cannot grow. API servers answer "… must support
+/// resize" or "… does not allow volume expansion".
 fn is_about_growing(reason: &str) -> bool {
     let reason = reason.to_lowercase();
     ["resize", "expand", "expansion"].iter().any(|word| reason.contains(word))

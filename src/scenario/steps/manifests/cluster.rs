@@ -1,4 +1,5 @@
-//! Steps about the cluster that the manifests meet, and the one that only reads them.
+//! Steps that prepare the cluster or require a capability of it, and the step that only reads the
+//! manifests.
 
 use crate::{
     manifest::ObjectKey,
@@ -30,15 +31,13 @@ async fn a_cluster_with_the_class(world: &mut World, class: String) -> Step {
 /// automatically.
 #[given(expr = "a cluster without the storage class {string}")]
 async fn a_cluster_without_the_class(world: &mut World, class: String) -> Step {
-    match world.stage.live("StorageClass", "", &class).await? {
-        None => {
-            world.stage.absent_class = Some(class);
-            Ok(())
-        }
-        Some(_) => Err(Failure::broken(format!(
+    if world.stage.live("StorageClass", "", &class).await?.is_some() {
+        return Err(Failure::broken(format!(
             "this cluster has the storage class {class}, so that its absence cannot be tested"
-        ))),
+        )));
     }
+    world.stage.absent_class = Some(class);
+    Ok(())
 }
 
 declare!(a_cluster_without_a_default_class: DisturbsCluster);
@@ -47,17 +46,13 @@ declare!(a_cluster_without_a_default_class: DisturbsCluster);
 async fn a_cluster_without_a_default_class(world: &mut World) -> Step {
     let target = world.stage.target().await?;
     target.capability(Capability::StorageClasses).await?;
+
     let classes = target.list("StorageClass", None).await?;
-    let class =
-        classes.iter().find(|class| class["metadata"]["annotations"][DEFAULT_CLASS] == "true");
-    set_default(
-        world,
-        class.ok_or_else(|| {
-            Failure::broken("the cluster has no default storage class to start from")
-        })?,
-        false,
-    )
-    .await
+    let default_class = classes
+        .iter()
+        .find(|class| class["metadata"]["annotations"][DEFAULT_CLASS] == "true")
+        .ok_or_else(|| Failure::broken("the cluster has no default storage class to start from"))?;
+    set_default(world, default_class, false).await
 }
 
 declare!(a_default_class_is_set: DisturbsCluster);
@@ -73,18 +68,12 @@ async fn a_default_class_is_set(world: &mut World) -> Step {
     set_default(world, &class, true).await
 }
 
-async fn set_default(world: &mut World, class: &Value, default: bool) -> Step {
+/// Sets the annotation that marks a storage class as the default.
+async fn set_default(world: &mut World, class: &Value, is_default: bool) -> Step {
     let name = class["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     let key = ObjectKey { kind: "StorageClass".into(), namespace: String::new(), name };
-    world
-        .stage
-        .target()
-        .await?
-        .patch(
-            &key,
-            &json!({ "metadata": { "annotations": { DEFAULT_CLASS: default.to_string() } } }),
-        )
-        .await?;
+    let patch = json!({ "metadata": { "annotations": { DEFAULT_CLASS: is_default.to_string() } } });
+    world.stage.target().await?.patch(&key, &patch).await?;
     Ok(())
 }
 

@@ -13,56 +13,57 @@ use serde_json::Value;
 /// A port of the workload to which a Service leads.
 pub(super) struct Selection {
     pub(super) port: u16,
-    /// Why it may lead elsewhere.
+    /// Why the Service may lead elsewhere. `None` if it certainly leads to the workload.
     pub(super) doubt: Option<String>,
 }
 
 /// Addresses that share their ports: a subset of an Endpoints, or an EndpointSlice.
-struct Subset<'s> {
+struct EndpointSubset<'s> {
     ports: &'s [Value],
     endpoints: Vec<&'s Value>,
 }
 
-/// `ports` are those at which the workload takes connections for Redis.
+impl EndpointSubset<'_> {
+    /// Returns the first port of the subset that is one of `candidates`.
+    fn port_among(&self, candidates: &[u16]) -> Option<u16> {
+        self.ports
+            .iter()
+            .filter_map(|entry| entry["targetPort"].as_u64().or(entry["port"].as_u64()))
+            .filter_map(|number| u16::try_from(number).ok())
+            .find(|port| candidates.contains(port))
+    }
+}
+
+/// Returns the port of the workload to which a Service without a selector leads, or may lead.
+/// `ports` are those at which the workload accepts connections for Redis.
 pub(super) fn selection(
     set: &ManifestSet,
     service: &Object,
     workload: &Workload<'_>,
     ports: &[u16],
 ) -> Option<Selection> {
-    if !map(&service.json, "/spec/selector").is_empty()
-        || text(&service.json, "/spec/type") == "ExternalName"
-    {
+    let has_selector = !map(&service.json, "/spec/selector").is_empty();
+    if has_selector || text(&service.json, "/spec/type") == "ExternalName" {
         return None;
     }
 
     let mut subsets = subsets_of(set, service);
-    // Then something else writes its endpoints.
     if subsets.is_empty() {
-        subsets.push(Subset { ports: list(&service.json, "/spec/ports"), endpoints: Vec::new() });
+        // Something outside the manifests writes the endpoints.
+        subsets.push(EndpointSubset {
+            ports: list(&service.json, "/spec/ports"),
+            endpoints: Vec::new(),
+        });
     }
 
     let mut possible = None;
     for subset in subsets {
-        let mut numbers = subset
-            .ports
-            .iter()
-            .filter_map(|entry| entry["targetPort"].as_u64().or(entry["port"].as_u64()));
-        let Some(port) = numbers
-            .find_map(|number| ports.iter().copied().find(|port| u64::from(*port) == number))
-        else {
-            continue;
-        };
-        if subset
-            .endpoints
-            .iter()
-            .any(|endpoint| is_of(endpoint, service.namespace(), set, workload))
-        {
+        let Some(port) = subset.port_among(ports) else { continue };
+        let endpoints = &subset.endpoints;
+        if endpoints.iter().any(|endpoint| leads_to(endpoint, service.namespace(), set, workload)) {
             return Some(Selection { port, doubt: None });
         }
-        if subset.endpoints.is_empty()
-            || subset.endpoints.iter().any(|endpoint| is_anonymous(endpoint))
-        {
+        if endpoints.is_empty() || endpoints.iter().any(|endpoint| is_bare_ip(endpoint)) {
             let doubt = format!(
                 "{} has no selector, and the manifests do not show which pods are behind it",
                 service.key()
@@ -73,58 +74,63 @@ pub(super) fn selection(
     possible
 }
 
-fn subsets_of<'s>(set: &'s ManifestSet, service: &Object) -> Vec<Subset<'s>> {
-    let mut all = Vec::new();
+/// Returns the subsets of the EndpointSlices and the Endpoints that belong to the Service.
+fn subsets_of<'s>(set: &'s ManifestSet, service: &Object) -> Vec<EndpointSubset<'s>> {
+    let mut subsets = Vec::new();
     for object in set.objects.iter().filter(|object| object.namespace() == service.namespace()) {
         let json = &object.json;
-        if object.kind() == "EndpointSlice"
-            && json["metadata"]["labels"]["kubernetes.io/service-name"] == service.name()
-        {
-            all.push(Subset {
+        let service_label = &json["metadata"]["labels"]["kubernetes.io/service-name"];
+        if object.kind() == "EndpointSlice" && *service_label == service.name() {
+            subsets.push(EndpointSubset {
                 ports: list(json, "/ports"),
                 endpoints: list(json, "/endpoints").iter().collect(),
             });
         } else if object.kind() == "Endpoints" && object.name() == service.name() {
-            let subsets = list(json, "/subsets").iter();
-            all.extend(subsets.map(|subset| Subset {
-                ports: list(subset, "/ports"),
-                endpoints: list(subset, "/addresses").iter().collect(),
-            }));
+            for subset in list(json, "/subsets") {
+                subsets.push(EndpointSubset {
+                    ports: list(subset, "/ports"),
+                    endpoints: list(subset, "/addresses").iter().collect(),
+                });
+            }
         }
     }
-    all
+    subsets
 }
 
+/// An endpoint has `addresses` in an EndpointSlice, and one `ip` in an Endpoints.
 fn addresses(endpoint: &Value) -> impl Iterator<Item = &str> {
     list(endpoint, "/addresses").iter().chain(endpoint.get("ip")).filter_map(Value::as_str)
 }
 
-/// Whether it has only an IP address, which any pod may get.
-fn is_anonymous(endpoint: &Value) -> bool {
+/// Whether the endpoint has only an IP address, which any pod may get.
+fn is_bare_ip(endpoint: &Value) -> bool {
     endpoint["targetRef"].is_null()
         && addresses(endpoint).any(|address| address.parse::<std::net::IpAddr>().is_ok())
 }
 
-/// Whether it names a pod of the workload, or the address or name of one of its Services.
-fn is_of(endpoint: &Value, namespace: &str, set: &ManifestSet, workload: &Workload<'_>) -> bool {
-    let own = workload.object;
-    let pod = text(endpoint, "/targetRef/name");
-    let has_pod_name = match own.kind() {
-        "Pod" => pod == own.name(),
-        "Deployment" => pod.rsplitn(3, '-').nth(2) == Some(own.name()),
-        _ => pod.rsplit_once('-').is_some_and(|(name, _)| name == own.name()),
-    };
-    if has_pod_name
-        && endpoint["targetRef"]["namespace"].as_str().unwrap_or(namespace) == own.namespace()
-    {
-        return true;
-    }
+/// Whether the endpoint names a pod of the workload, or one of its Services. `namespace` is that of
+/// the endpoint.
+fn leads_to(endpoint: &Value, namespace: &str, set: &ManifestSet, workload: &Workload<'_>) -> bool {
+    names_pod_of(endpoint, namespace, workload.object)
+        || services(set, workload).any(|service| names_service(endpoint, service))
+}
 
-    services(set, workload).any(|service| {
-        let full_name = format!(".{}.{}.svc", service.name(), service.namespace());
-        addresses(endpoint).any(|address| {
-            address == text(&service.json, "/spec/clusterIP")
-                || format!(".{address}").contains(&full_name)
-        })
-    })
+fn names_pod_of(endpoint: &Value, namespace: &str, workload: &Object) -> bool {
+    let pod = text(endpoint, "/targetRef/name");
+    let has_pod_name = match workload.kind() {
+        "Pod" => pod == workload.name(),
+        // Its pods are called `NAME-HASH-SUFFIX`.
+        "Deployment" => pod.rsplitn(3, '-').nth(2) == Some(workload.name()),
+        _ => pod.rsplit_once('-').is_some_and(|(name, _)| name == workload.name()),
+    };
+    let pod_namespace = endpoint["targetRef"]["namespace"].as_str().unwrap_or(namespace);
+    has_pod_name && pod_namespace == workload.namespace()
+}
+
+/// Whether the endpoint has the cluster IP or the DNS name of the Service.
+fn names_service(endpoint: &Value, service: &Object) -> bool {
+    let cluster_ip = text(&service.json, "/spec/clusterIP");
+    let full_name = format!(".{}.{}.svc", service.name(), service.namespace());
+    addresses(endpoint)
+        .any(|address| address == cluster_ip || format!(".{address}").contains(&full_name))
 }

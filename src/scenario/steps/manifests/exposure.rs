@@ -1,4 +1,8 @@
-//! Steps about who can reach Redis from outside the cluster, by the manifests.
+//! The step that checks, from the manifests alone, that Redis cannot be reached from outside the
+//! cluster.
+//!
+//! This file decides which workloads count: Redis and its Sentinels. The module `openings` finds
+//! their open ports.
 
 use super::openings::Openings;
 use crate::{
@@ -19,14 +23,16 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     let set = world.stage.whole_set().await?;
     let roles = world.stage.roles()?;
     let redis = world.stage.redis()?;
-    let mut workloads = [vec![redis.workload.clone()], world.other_redis()?].concat();
-    let mut uncertain = Vec::new();
-    let is_named = world.stage.case.redis.is_some() && roles.redis.len() > 1;
-    for (sentinel, belongs) in sentinels_of(&redis.role, &roles, is_named) {
+
+    let mut workloads = vec![redis.workload.clone()];
+    workloads.extend(world.other_redis()?);
+    let mut possible_sentinels = Vec::new();
+    let names_one_of_several = world.stage.case.redis.is_some() && roles.redis.len() > 1;
+    for (sentinel, belongs) in sentinels_of(&redis.role, &roles, names_one_of_several) {
         match belongs {
             Some(true) => push_new(&mut workloads, sentinel.id.workload.clone()),
             Some(false) => {}
-            None => push_new(&mut uncertain, sentinel.id.workload.clone()),
+            None => push_new(&mut possible_sentinels, sentinel.id.workload.clone()),
         }
     }
 
@@ -38,121 +44,149 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
         );
         caveat::add(world, format!("assuming that {sidecar} is no proxy for Redis"), reason);
     }
-    let doubt =
-        || Some("the manifests do not show whether this Sentinel belongs to this Redis".to_owned());
-    let undecided = Openings::of(&set, &roles, &uncertain)
-        .failures
-        .into_iter()
-        .map(|failure| failure.unless(doubt()));
-    Failure::all(openings.failures.into_iter().chain(undecided))
+
+    let mut failures = openings.failures;
+    for failure in Openings::of(&set, &roles, &possible_sentinels).failures {
+        let doubt = "the manifests do not show whether this Sentinel belongs to this Redis";
+        failures.push(failure.unless(Some(doubt.to_owned())));
+    }
+    Failure::all(failures)
 }
 
-/// The Sentinels that may belong to this Redis, and whether each does. If the scenario names one
-/// Redis of several, only its own do.
+/// Returns the Sentinels that may belong to this Redis, each with whether it does. That is `None`
+/// if the manifests do not show it.
+///
+/// All of them belong to it, unless the scenario names one Redis of several.
 fn sentinels_of<'r>(
     redis: &'r Redis,
     roles: &'r Roles,
-    is_named: bool,
+    names_one_of_several: bool,
 ) -> Vec<(&'r Server, Option<bool>)> {
-    let own = with_masters(vec![redis], roles);
-    let mut near: Vec<&Server> = Vec::new();
-    for (server, is_sentinel) in replication(redis, roles).flat_map(|member| peers(roles, member)) {
-        if is_sentinel && near.iter().all(|known| known.id != server.id) {
-            near.push(server);
+    let group = with_masters(vec![redis], roles);
+    let mut sentinels: Vec<(&Server, Option<bool>)> = Vec::new();
+    for member in replication_group(redis, roles) {
+        for (server, is_sentinel) in peers(roles, member) {
+            let is_listed = sentinels.iter().any(|(listed, _)| listed.id == server.id);
+            if !is_sentinel || is_listed {
+                continue;
+            }
+            let belongs =
+                if names_one_of_several { monitors(server, &group, roles) } else { Some(true) };
+            sentinels.push((server, belongs));
         }
     }
-    near.into_iter()
-        .map(|sentinel| {
-            (sentinel, if is_named { monitors(sentinel, &own, roles) } else { Some(true) })
-        })
-        .collect()
+    sentinels
 }
 
-/// This Redis, and each one that shares its data, in any namespace.
-fn replication<'r>(redis: &'r Redis, roles: &'r Roles) -> impl Iterator<Item = &'r Redis> {
-    let own = with_masters(vec![redis], roles);
-    roles.redis.iter().filter(move |other| overlap(&own, &with_masters(vec![other], roles)))
+/// Returns this Redis, and each one that shares its data through replication, in any namespace.
+fn replication_group<'r>(redis: &'r Redis, roles: &'r Roles) -> impl Iterator<Item = &'r Redis> {
+    let group = with_masters(vec![redis], roles);
+    roles.redis.iter().filter(move |other| overlap(&group, &with_masters(vec![other], roles)))
 }
 
-fn overlap(these: &[&Redis], those: &[&Redis]) -> bool {
-    these.iter().any(|one| those.iter().any(|other| one.server.id == other.server.id))
+fn overlap(left: &[&Redis], right: &[&Redis]) -> bool {
+    left.iter().any(|redis| contains(right, redis))
 }
 
-/// Whether the Sentinel monitors a Redis that shares its data with these. `None` if the manifests
-/// do not show it.
-fn monitors(sentinel: &Server, own: &[&Redis], roles: &Roles) -> Option<bool> {
-    let is_monitored = |other: &&Redis| {
-        other.server.id.workload == sentinel.id.workload || names(sentinel, other, roles)
+fn contains(group: &[&Redis], redis: &Redis) -> bool {
+    group.iter().any(|member| member.server.id == redis.server.id)
+}
+
+/// Whether the Sentinel monitors a Redis that shares its data with the group. `None` if the
+/// manifests do not show it.
+fn monitors(sentinel: &Server, group: &[&Redis], roles: &Roles) -> Option<bool> {
+    let is_monitored = |redis: &&Redis| {
+        redis.server.id.workload == sentinel.id.workload || has_as_master(sentinel, redis, roles)
     };
     let monitored = with_masters(roles.redis.iter().filter(is_monitored).collect(), roles);
-    if overlap(own, &monitored) {
+    if overlap(group, &monitored) {
         return Some(true);
     }
-    let may_follow = |one: &Redis| {
-        one.replicates || one.hidden_start.is_some() || one.server.config.has_unknown_lines()
-    };
-    let replicas =
-        own.iter().chain(&monitored).filter(|one| may_follow(one)).map(|one| &one.server);
-    replicas.chain([sentinel]).all(|server| has_known_masters(server, roles)).then_some(false)
+
+    // A master that the manifests do not show could link the two groups.
+    for redis in group.iter().chain(&monitored) {
+        if may_be_replica(redis) && !has_known_masters(&redis.server, roles) {
+            return None;
+        }
+    }
+    if has_known_masters(sentinel, roles) { Some(false) } else { None }
 }
 
-/// Adds the masters that these name, and theirs in turn.
-fn with_masters<'r>(mut found: Vec<&'r Redis>, roles: &'r Roles) -> Vec<&'r Redis> {
+fn may_be_replica(redis: &Redis) -> bool {
+    redis.replicates || redis.hidden_start.is_some() || redis.server.config.has_unknown_lines()
+}
+
+/// Adds the masters of each Redis in the group, and their masters in turn.
+fn with_masters<'r>(mut group: Vec<&'r Redis>, roles: &'r Roles) -> Vec<&'r Redis> {
     let mut next = 0;
-    while let Some(&replica) = found.get(next) {
-        for master in roles.redis.iter().filter(|other| names(&replica.server, other, roles)) {
-            if found.iter().all(|known| known.server.id != master.server.id) {
-                found.push(master);
+    while let Some(&replica) = group.get(next) {
+        for candidate in &roles.redis {
+            if has_as_master(&replica.server, candidate, roles) && !contains(&group, candidate) {
+                group.push(candidate);
             }
         }
         next += 1;
     }
-    found
+    group
 }
 
+/// Whether the configuration of the server names a master, and only masters of the manifests.
 fn has_known_masters(server: &Server, roles: &Roles) -> bool {
+    if server.config.has_unknown_lines() {
+        return false;
+    }
     let mut hosts = server.configured_masters().peekable();
-    let is_known = |host: &String| {
-        roles.redis.iter().any(|redis| {
-            resolves_to(host, server, redis, roles) && has_only_own_labels(host, &redis.server)
-        })
-    };
-    !server.config.has_unknown_lines() && hosts.peek().is_some() && hosts.all(is_known)
+    hosts.peek().is_some() && hosts.all(|host| is_known_host(host, server, roles))
 }
 
-/// `redis.example.com` begins like the Service `redis`, but may lead anywhere.
-fn has_only_own_labels(host: &str, server: &Server) -> bool {
-    let mut labels = host.split('.').skip(1).take_while(|label| *label != "svc");
-    labels.all(|label| {
-        label == server.id.workload.namespace
-            || server.services.iter().any(|service| service.key.name == label)
+/// Whether the host that `client` names certainly leads to a Redis of the manifests.
+fn is_known_host(host: &str, client: &Server, roles: &Roles) -> bool {
+    roles.redis.iter().any(|redis| {
+        resolves_to(host, client, redis, roles) && has_only_cluster_labels(host, &redis.server)
     })
 }
 
-fn is_full_name(host: &str, server: &Server) -> bool {
-    let (host, namespace) = (format!(".{host}."), &server.id.workload.namespace);
+/// Whether each DNS label between the first and `svc` is the namespace or a Service of the server.
+/// `redis.example.com` begins like the Service `redis`, but may lead anywhere.
+fn has_only_cluster_labels(host: &str, server: &Server) -> bool {
+    let mut labels = host.split('.').skip(1).take_while(|label| *label != "svc");
+    labels.all(|label| label == server.id.workload.namespace || has_service(server, label))
+}
+
+fn has_service(server: &Server, name: &str) -> bool {
+    server.services.iter().any(|service| service.key.name == name)
+}
+
+/// Whether the host leads to the server, and names one of its Services with the namespace.
+fn is_full_name_of(host: &str, server: &Server) -> bool {
+    if !server.is_behind(host) {
+        return false;
+    }
+    let dotted_host = format!(".{host}.");
+    let namespace = &server.id.workload.namespace;
     server
         .services
         .iter()
-        .any(|service| host.contains(&format!(".{}.{namespace}.", service.key.name)))
+        .any(|service| dotted_host.contains(&format!(".{}.{namespace}.", service.key.name)))
 }
 
-fn names(server: &Server, master: &Redis, roles: &Roles) -> bool {
+/// Whether the configuration of a replica or Sentinel names this Redis as a master.
+fn has_as_master(server: &Server, master: &Redis, roles: &Roles) -> bool {
     server.configured_masters().any(|host| resolves_to(host, server, master, roles))
 }
 
-/// A host in another namespace must name it. An unknown namespace counts as that of `from`.
-fn resolves_to(host: &str, from: &Server, redis: &Redis, roles: &Roles) -> bool {
+/// Whether the host that `client` names leads to this Redis. A host in another namespace must name
+/// that namespace. An unknown namespace counts as that of `client`.
+fn resolves_to(host: &str, client: &Server, redis: &Redis, roles: &Roles) -> bool {
     if !redis.server.is_behind(host) {
         return false;
     }
-    let is_named_in_full =
-        |one: &Redis| one.server.is_behind(host) && is_full_name(host, &one.server);
-    if roles.redis.iter().any(is_named_in_full) {
-        return is_named_in_full(redis);
+    if roles.redis.iter().any(|other| is_full_name_of(host, &other.server)) {
+        return is_full_name_of(host, &redis.server);
     }
+
     let namespace = &redis.server.id.workload.namespace;
-    from.id.workload.namespace == *namespace
+    client.id.workload.namespace == *namespace
         || host.split('.').skip(1).any(|label| label == namespace)
 }
 
@@ -216,7 +250,7 @@ spec: {{containers: [{{name: {name}, image: 'redis:7.0', command: [sh, -c, '{scr
         let yaml = server("a", "exec redis-server")
             + &far.replace("metadata: {", "metadata: {namespace: far, ");
         let roles = Roles::of(&ManifestSet::parse(&yaml, "all.yaml").expect("manifests"));
-        let names: Vec<_> = replication(&roles.redis[0], &roles)
+        let names: Vec<_> = replication_group(&roles.redis[0], &roles)
             .map(|member| member.server.id.workload.name.as_str())
             .collect();
         assert_eq!(names, ["a", "b", "c"]);

@@ -1,4 +1,5 @@
-//! Steps about a kustomization's own text, and about its resources where a tree has another layout.
+//! The step that checks the `resources` of a `kustomization.yaml`. If the tree has no such file,
+//! the step looks for the expected kinds of objects instead.
 
 use crate::{
     manifest::{ManifestSet, Place},
@@ -13,20 +14,21 @@ async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder
     let expected: Vec<&str> = rows[1..].iter().map(|row| row[0].trim_start_matches("./")).collect();
     let file = format!("{folder}/kustomization.yaml");
     if !world.stage.case.subject.system.tree.join(&file).is_file() {
-        return nine_by_role(world, expected.len());
+        return check_resources_by_role(world, expected.len());
     }
+
     let (path, text) = world.stage.tree_file(&file).await?;
     let set = ManifestSet::parse(&text, &path).map_err(|error| Failure::from(&error))?;
-    let resources = set.objects.iter().flat_map(|file| file.items_at("/resources"));
-    let listed: Vec<&str> =
-        resources.filter_map(|(_, name)| Some(name.as_str()?.trim_start_matches("./"))).collect();
-    let place = set
-        .objects
-        .first()
-        .map_or_else(|| Place::of_file(&path), |file| file.place_of("/resources"));
+    let listed = listed_resources(&set);
+    let place = match set.objects.first() {
+        Some(kustomization) => kustomization.place_of("/resources"),
+        None => Place::of_file(&path),
+    };
+
     let missing: Vec<&str> =
         expected.iter().copied().filter(|name| !listed.contains(name)).collect();
-    let more: Vec<&str> = listed.into_iter().filter(|name| !expected.contains(name)).collect();
+    let extra: Vec<&str> = listed.into_iter().filter(|name| !expected.contains(name)).collect();
+
     let mut failures = Vec::new();
     if !missing.is_empty() {
         let failure = Failure::violated_at(
@@ -38,62 +40,79 @@ async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder
     }
     // The built-in document says what must be listed, and does not forbid more. A team's table is
     // the whole list of its own file.
-    if !more.is_empty() && !world.stage.case.is_built_in() {
+    if !extra.is_empty() && !world.stage.case.is_built_in() {
         let failure = Failure::violated_at(
             place,
-            format!("the kustomization lists {} as well", more.join(", ")),
+            format!("the kustomization lists {} as well", extra.join(", ")),
         )
         .titled("the kustomization lists more files than expected");
-        failures.push(failure.fixed_by(format!("Remove {} from `resources`.", more.join(", "))));
+        failures.push(failure.fixed_by(format!("Remove {} from `resources`.", extra.join(", "))));
     }
     Failure::all(failures)
 }
 
-/// In a tree without the document's layout its nine resources are found by what they are.
-fn nine_by_role(world: &mut World, expected: usize) -> Step {
-    let (set, redis) = (world.stage.written()?, world.stage.redis()?);
-    let namespace = redis.workload.namespace.clone();
-    let of_kind = |kind: &str| {
-        set.of_kind(kind)
-            .filter(|object| object.namespace() == namespace || object.name() == namespace)
-            .count()
-    };
+/// Returns the entries of `resources`, without a leading `./`.
+fn listed_resources(set: &ManifestSet) -> Vec<&str> {
+    set.objects
+        .iter()
+        .flat_map(|kustomization| kustomization.items_at("/resources"))
+        .filter_map(|(_, entry)| entry.as_str())
+        .map(|name| name.trim_start_matches("./"))
+        .collect()
+}
+
+/// Finds the nine resources of the built-in document by their kind or role, in a tree that has
+/// another layout than the document.
+fn check_resources_by_role(world: &mut World, expected_count: usize) -> Step {
+    let set = world.stage.written()?;
+    let redis = world.stage.redis()?;
+    let namespace = redis.workload.namespace.as_str();
+    let count = |kind: &str| count_in_namespace(&set, kind, namespace);
+
     // A workload with a wrong address still counts. Another guarantee is about its address.
-    let beside = set
+    let has_other_workload = set
         .workloads()
-        .filter(|workload| workload.lasts() && workload.object.namespace() == namespace);
-    let others = beside.filter(|workload| workload.object.key() != redis.workload).count();
-    let found = [
-        ("the namespace", of_kind("Namespace") > 0),
+        .filter(|workload| workload.lasts() && workload.object.namespace() == namespace)
+        .any(|workload| workload.object.key() != redis.workload);
+    let resources = [
+        ("the namespace", count("Namespace") > 0),
         ("Redis", true),
         ("a Service of Redis", !redis.role.server.services.is_empty()),
-        ("a workload beside Redis", others > 0),
-        ("a second Service", of_kind("Service") > 1),
-        ("a ServiceAccount", of_kind("ServiceAccount") > 0),
-        ("a Role", of_kind("Role") > 0),
-        ("a RoleBinding", of_kind("RoleBinding") > 0),
-        ("a ConfigMap", of_kind("ConfigMap") > 0),
+        ("a workload beside Redis", has_other_workload),
+        ("a second Service", count("Service") > 1),
+        ("a ServiceAccount", count("ServiceAccount") > 0),
+        ("a Role", count("Role") > 0),
+        ("a RoleBinding", count("RoleBinding") > 0),
+        ("a ConfigMap", count("ConfigMap") > 0),
     ];
-    if found.len() != expected {
+    if resources.len() != expected_count {
         return Err(Failure::broken(format!(
-            "the document lists {expected} resources, and {} are known by what they are",
-            found.len()
+            "the document lists {expected_count} resources, and {} are known by what they are",
+            resources.len()
         )));
     }
+
     let missing: Vec<&str> =
-        found.iter().filter(|(_, there)| !there).map(|(name, _)| *name).collect();
+        resources.iter().filter(|(_, is_present)| !is_present).map(|(name, _)| *name).collect();
     if !missing.is_empty() {
         let place = Place::of_file(&world.stage.case.subject.system.manifests);
-        return Err(Failure::violated_at(
-            place,
-            format!("the manifests lack {}", missing.join(", ")),
-        )
-        .titled(&format!("the manifests lack {} of the expected parts", missing.len()))
-        .titled(&format!("the manifests lack {}", missing.join(", ")))
-        .fixed_by(format!("Add {}.", missing.join(", "))));
+        let names = missing.join(", ");
+        let message = format!("the manifests lack {names}");
+        return Err(Failure::violated_at(place, &message)
+            .titled(&format!("the manifests lack {} of the expected parts", missing.len()))
+            .titled(&message)
+            .fixed_by(format!("Add {names}.")));
     }
+
     world.stage.note(
         "the tree has another layout: the document's nine resources were found by what they are",
     );
     Ok(())
+}
+
+/// Counts the objects of a kind that are in the namespace or, like the Namespace, have its name.
+fn count_in_namespace(set: &ManifestSet, kind: &str, namespace: &str) -> usize {
+    set.of_kind(kind)
+        .filter(|object| object.namespace() == namespace || object.name() == namespace)
+        .count()
 }

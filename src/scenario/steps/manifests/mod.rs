@@ -10,7 +10,7 @@ pub(crate) mod pods;
 mod secrets;
 
 use crate::{
-    manifest::{ImageRef, ManifestSet, Object, ObjectKey, Workload, roles::Volume},
+    manifest::{ImageRef, ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume},
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
@@ -22,9 +22,9 @@ use crate::{
 use cucumber::then;
 use serde_json::Value;
 
-/// The workload that runs Redis, and Redis in it. Other workloads of the deployment count as not
-/// asked.
-fn redis(world: &mut World) -> Step<(Object, Redis)> {
+/// Returns the workload that runs Redis, and the Redis in it. Records that the other Redis
+/// workloads of the deployment are not checked.
+fn checked_redis(world: &mut World) -> Step<(Object, Redis)> {
     world.asks_one_workload()?;
     Ok((world.stage.redis_object()?, world.stage.redis()?))
 }
@@ -34,102 +34,117 @@ declare!(redis_mounts_the_claim: Names(1, "claim"));
 /// there and writable. Unsafe fix: Mount the claim {1} at the data directory.
 #[then(expr = "Redis mounts the claim {string} at its data directory")]
 async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
-    let (workload, redis) = redis(world)?;
+    let (workload, redis) = checked_redis(world)?;
     if let Some(unknown) = &redis.role.unknown_dir {
         return Err(Failure::skipped(format!(
             "the manifests do not tell the data directory: {} ({})",
             unknown.why, unknown.place
         )));
     }
-    let data = &redis.role.data;
-    // A mount below takes its part of the data away from the claim: `appendonlydir` on an emptyDir
-    // is not kept. What only shows files of a ConfigMap or Secret takes nothing: Redis cannot write
-    // there.
-    let takes = |volume: &Volume| {
-        !volume.is_read_only() && !matches!(volume, Volume::Claim { name, .. } if *name == claim)
-    };
-    if let Some((path, volume)) = data.below.iter().find(|(_, volume)| takes(volume)) {
-        let place = workload.place_of(&format!("{}/volumeMounts", redis.container_pointer()));
-        return Err(Failure::violated_at(
-            place,
-            format!("{path}, below the data directory {}, is on {}", data.dir, describe(volume)),
-        )
-        .titled("another volume hides a part of the data directory")
-        .titled(&format!(
-            "a mount of {} hides a part of the data directory",
-            describe_without_path(volume)
-        ))
-        .unsafely_fixed_by(format!("Remove the mount at {path}.")));
-    }
-    let read_only = format!("{}/readOnly", data.mount);
-    if workload.at(&read_only) == Some(&Value::Bool(true)) {
-        return Err(Failure::violated_at(
-            workload.place_of(&read_only),
-            format!("the data directory {} is mounted read-only", data.dir),
-        )
-        .titled("the data directory is mounted read-only")
-        .fixed_by("Remove `readOnly` from the mount."));
-    }
+
+    require_no_mount_below_data(&workload, &redis, &claim)?;
+    require_writable_data(&workload, &redis)?;
     let set = world.stage.set()?;
-    let is_meant = |name: &str| {
-        name == claim
-            || set
-                .of_kind("PersistentVolumeClaim")
-                .any(|own| own.name() == name && own.is_called(&claim))
-    };
-    match redis.claim() {
-        Some(name) if is_meant(name) => Ok(()),
-        None if matches!(&data.volume, Volume::Template { name } if claim_template(&workload, &claim) == Some(name)) => {
-            Ok(())
+    require_data_on_claim(&set, &workload, &redis, &claim)
+}
+
+/// A mount below the data directory takes its part of the data away from the claim: `appendonlydir`
+/// on an emptyDir is lost with the pod.
+fn require_no_mount_below_data(workload: &Object, redis: &Redis, claim: &str) -> Step {
+    let data = &redis.role.data;
+    for (path, volume) in &data.below {
+        let is_the_claim = matches!(volume, Volume::Claim { name, .. } if name == claim);
+        // Redis cannot write to the files of a ConfigMap or Secret, so no data goes there.
+        if is_the_claim || volume.is_read_only() {
+            continue;
         }
-        Some(name) => Err(Failure::violated_at(
-            data.place.clone(),
-            format!("the data directory {} is on the claim {name}", data.dir),
-        )
-        .titled(&format!("the data directory is on another claim, {name}"))),
-        None => {
-            let place =
-                if data.mount.is_empty() { &data.place } else { &workload.place_of(&data.mount) };
-            Err(Failure::violated_at(
-                place.clone(),
-                format!("the data directory {} is on {}", data.dir, describe(&data.volume)),
-            )
-            .titled("the data directory is on no claim")
-            .titled(&format!(
-                "no claim holds the data directory, which is on {}",
-                describe(&data.volume)
-            )))
-        }
+
+        let place = workload.place_of(&format!("{}/volumeMounts", redis.container_pointer()));
+        let message = format!(
+            "{path}, below the data directory {}, is on {}",
+            data.dir,
+            describe_volume(volume)
+        );
+        let title = format!(
+            "a mount of {} hides a part of the data directory",
+            describe_volume_for_title(volume)
+        );
+        return Err(Failure::violated_at(place, message)
+            .titled("another volume hides a part of the data directory")
+            .titled(&title)
+            .unsafely_fixed_by(format!("Remove the mount at {path}.")));
     }
+    Ok(())
+}
+
+fn require_writable_data(workload: &Object, redis: &Redis) -> Step {
+    let data = &redis.role.data;
+    let pointer = format!("{}/readOnly", data.mount);
+    if workload.at(&pointer) != Some(&Value::Bool(true)) {
+        return Ok(());
+    }
+
+    let message = format!("the data directory {} is mounted read-only", data.dir);
+    Err(Failure::violated_at(workload.place_of(&pointer), message)
+        .titled("the data directory is mounted read-only")
+        .fixed_by("Remove `readOnly` from the mount."))
+}
+
+/// `claim` may name a PersistentVolumeClaim or a claim template of a StatefulSet.
+fn require_data_on_claim(set: &ManifestSet, workload: &Object, redis: &Redis, claim: &str) -> Step {
+    let data = &redis.role.data;
+    if let Some(mounted) = redis.claim() {
+        let is_called_so = |object: &Object| object.name() == mounted && object.is_called(claim);
+        if mounted == claim || set.of_kind("PersistentVolumeClaim").any(is_called_so) {
+            return Ok(());
+        }
+        let message = format!("the data directory {} is on the claim {mounted}", data.dir);
+        return Err(Failure::violated_at(data.place.clone(), message)
+            .titled(&format!("the data directory is on another claim, {mounted}")));
+    }
+
+    if let Volume::Template { name } = &data.volume
+        && claim_template(workload, claim) == Some(name.as_str())
+    {
+        return Ok(());
+    }
+
+    let place =
+        if data.mount.is_empty() { data.place.clone() } else { workload.place_of(&data.mount) };
+    let volume = describe_volume(&data.volume);
+    Err(Failure::violated_at(place, format!("the data directory {} is on {volume}", data.dir))
+        .titled("the data directory is on no claim")
+        .titled(&format!("no claim holds the data directory, which is on {volume}")))
 }
 
 impl World {
-    /// For a title: the volume of the data directory, if it outlives the pod, and whether the
-    /// append-only file is on.
+    /// Describes, for a title, the volume of the data directory and the setting `appendonly`.
+    /// `None` unless the volume is known to outlive the pod.
     pub(crate) fn lasting_storage(&self) -> Option<String> {
         let role = self.stage.redis().ok()?.role;
         if !role.data.volume.outlives_the_pod() || role.unknown_dir.is_some() {
             return None;
         }
 
-        let volume = describe_without_path(&role.data.volume);
-        let setting = role
-            .server
-            .config
-            .value("appendonly")
-            .map(|value| format!(", with appendonly {value}"))
-            .unwrap_or_default();
+        let volume = describe_volume_for_title(&role.data.volume);
+        let setting = match role.server.config.value("appendonly") {
+            Some(value) => format!(", with appendonly {value}"),
+            None => String::new(),
+        };
         Some(format!("the data is on {volume}{setting}"))
     }
 }
 
-/// A volume in words that can stand in a title.
-fn describe_without_path(volume: &Volume) -> String {
-    if matches!(volume, Volume::HostPath { .. }) { "a hostPath".into() } else { describe(volume) }
+/// Describes a volume without a path, which a title must not contain.
+fn describe_volume_for_title(volume: &Volume) -> String {
+    if matches!(volume, Volume::HostPath { .. }) {
+        "a hostPath".into()
+    } else {
+        describe_volume(volume)
+    }
 }
 
-/// A volume in words.
-fn describe(volume: &Volume) -> String {
+fn describe_volume(volume: &Volume) -> String {
     match volume {
         Volume::Claim { name, .. } => format!("the claim {name}"),
         Volume::Template { name } => {
@@ -148,20 +163,19 @@ fn describe(volume: &Volume) -> String {
 /// change the number.
 #[then(expr = "Redis has {int} replica in namespace {string}")]
 async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String) -> Step {
-    let (workload, redis) = redis(world)?;
+    let (workload, redis) = checked_redis(world)?;
     let mut failures = Vec::new();
-    if redis.workload.namespace != namespace {
-        let failure = Failure::violated_at(
-            workload.place_of("/metadata/namespace"),
-            format!("Redis is in namespace {}", redis.workload.namespace),
-        )
-        .titled(&format!(
-            "Redis is in namespace {}, expected {namespace}",
-            redis.workload.namespace
-        ));
+
+    let actual_namespace = &redis.workload.namespace;
+    if *actual_namespace != namespace {
+        let place = workload.place_of("/metadata/namespace");
+        let failure =
+            Failure::violated_at(place, format!("Redis is in namespace {actual_namespace}"))
+                .titled(&format!("Redis is in namespace {actual_namespace}, expected {namespace}"));
         failures.push(failure.unsafely_fixed_by(format!("Set `namespace: {namespace}`.")));
     }
-    if let Some(scaler) = scaler_of(world.stage.set()?.as_ref(), &redis.workload) {
+
+    if let Some(scaler) = autoscaler_of(world.stage.set()?.as_ref(), &redis.workload) {
         let failure = Failure::violated_at(
             scaler.place.clone(),
             format!("{} changes the number of its replicas", scaler.key()),
@@ -169,14 +183,15 @@ async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String)
         .titled(&format!("{} scales Redis", scaler.key()));
         failures.push(failure.fixed_by(format!("Remove {}.", scaler.key())));
     }
-    // An absent field is one replica, as the API server's default has it.
-    let found = workload.json.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
+
+    // The API server's default is one replica.
+    let actual = workload.json.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     if redis.workload.kind == "DaemonSet" {
         let failure =
             Failure::violated_at(workload.place.clone(), "a DaemonSet runs one Redis on each node");
         failures.push(failure.unsafely_fixed_by("Run Redis in a StatefulSet or a Deployment."));
-    } else if found != replicas {
-        let count = if found == 1 { "1 replica".to_owned() } else { format!("{found} replicas") };
+    } else if actual != replicas {
+        let count = if actual == 1 { "1 replica".to_owned() } else { format!("{actual} replicas") };
         let failure =
             Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {count}"))
                 .titled(&format!("Redis has {count}, expected {replicas}"));
@@ -185,16 +200,19 @@ async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String)
     Failure::all(failures)
 }
 
-/// What scales the workload by itself.
-fn scaler_of<'set>(set: &'set ManifestSet, workload: &ObjectKey) -> Option<&'set Object> {
-    set.objects.iter().find(|object| {
-        let target = &object.json["spec"]["scaleTargetRef"];
-        // KEDA's kind may be left out: a Deployment.
-        matches!(object.key().kind.as_str(), "HorizontalPodAutoscaler" | "ScaledObject")
-            && object.namespace() == workload.namespace
-            && target["name"] == workload.name.as_str()
-            && target["kind"].as_str().unwrap_or("Deployment") == workload.kind
-    })
+/// Returns the HorizontalPodAutoscaler or KEDA ScaledObject that scales the workload.
+fn autoscaler_of<'set>(set: &'set ManifestSet, workload: &ObjectKey) -> Option<&'set Object> {
+    set.objects.iter().find(|object| is_autoscaler_of(object, workload))
+}
+
+fn is_autoscaler_of(object: &Object, workload: &ObjectKey) -> bool {
+    let is_autoscaler =
+        matches!(object.key().kind.as_str(), "HorizontalPodAutoscaler" | "ScaledObject");
+    let target = &object.json["spec"]["scaleTargetRef"];
+    // KEDA's default kind is Deployment.
+    let target_kind = target["kind"].as_str().unwrap_or("Deployment");
+    let names_workload = target["name"] == workload.name.as_str() && target_kind == workload.kind;
+    is_autoscaler && object.namespace() == workload.namespace && names_workload
 }
 
 declare!(its_image_is: Implies("the field '/image' of the Redis container is '{}'"));
@@ -202,22 +220,27 @@ declare!(its_image_is: Implies("the field '/image' of the Redis container is '{}
 /// is ignored.
 #[then(expr = "its image is {string}")]
 async fn its_image_is(world: &mut World, image: String) -> Step {
-    let (workload, redis) = redis(world)?;
-    // `docker.io/library/redis` is what `redis` stands for, and a digest only pins what the tag
-    // names.
-    let named = ImageRef { digest: None, ..redis.role.server.id.image.clone() };
-    if named == ImageRef::parse(&image) {
+    let (workload, redis) = checked_redis(world)?;
+
+    // `redis` is short for `docker.io/library/redis`, and a digest only pins the image of the tag.
+    let without_digest = ImageRef { digest: None, ..redis.role.server.id.image.clone() };
+    if without_digest == ImageRef::parse(&image) {
         return Ok(());
     }
+
     let pointer = format!("{}/image", redis.container_pointer());
-    let found = workload.str_at(&pointer).unwrap_or("missing");
+    let actual = workload.str_at(&pointer).unwrap_or("missing");
     let failure =
-        Failure::violated_at(workload.place_of(&pointer), format!("its image is {found}"))
+        Failure::violated_at(workload.place_of(&pointer), format!("its image is {actual}"))
             .titled("Redis has another image than expected")
-            .titled(&format!("the image of Redis is {found}, expected {image}"));
+            .titled(&format!("the image of Redis is {actual}, expected {image}"));
+    if redis.of_compose {
+        return Err(failure);
+    }
+
     let correction =
         Correction::Field { object: workload.key(), pointer, value: Some(image.into()) };
-    Err(failure.corrected_by((!redis.of_compose).then_some(correction)))
+    Err(failure.corrected_by(Some(correction)))
 }
 
 declare!(the_probe_runs: Implies("the field '/{}Probe' of the Redis container is present"));
@@ -234,24 +257,19 @@ async fn the_probe_runs(
     period: i64,
     timeout: i64,
 ) -> Step {
-    let (workload, redis) = redis(world)?;
-    let (pointer, command) =
-        (format!("{}/{probe}Probe", redis.container_pointer()), unescaped(&command));
-    let Some(found) = workload.json.pointer(&pointer) else {
+    let (workload, redis) = checked_redis(world)?;
+    let pointer = format!("{}/{probe}Probe", redis.container_pointer());
+    let command = unescaped(&command);
+    let Some(spec) = workload.json.pointer(&pointer) else {
         return Err(Failure::violated_at(
             workload.place_of(&pointer),
             format!("there is no {probe} probe"),
         ));
     };
-    let words: Vec<&str> = found
-        .pointer("/exec/command")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect();
+
     let mut failures = Vec::new();
-    if !decides(&words, &command) {
+    let words: Vec<&str> = list(spec, "/exec/command").iter().filter_map(Value::as_str).collect();
+    if !probe_exits_as(&words, &command) {
         let runs = if words.is_empty() { "no command".into() } else { words.join(" ") };
         let failure = Failure::violated_at(
             workload.place_of(&pointer),
@@ -261,12 +279,13 @@ async fn the_probe_runs(
         .titled(&format!("the {probe} probe does not run just `{command}`"));
         failures.push(failure.fixed_by(format!("Let the `{probe}Probe` run `{command}`.")));
     }
+
     for (field, expected, default) in [
         ("initialDelaySeconds", delay, 0),
         ("periodSeconds", period, 10),
         ("timeoutSeconds", timeout, 1),
     ] {
-        let seconds = found.get(field).and_then(Value::as_i64).unwrap_or(default);
+        let seconds = spec.get(field).and_then(Value::as_i64).unwrap_or(default);
         if seconds != expected {
             let place = workload.place_of(&format!("{pointer}/{field}"));
             let failure = Failure::violated_at(
@@ -279,76 +298,92 @@ async fn the_probe_runs(
     Failure::all(failures)
 }
 
-/// Whether it is the command's own end that a probe ends with. A shell around it and a pipe to a
-/// stricter judge change nothing of what is asked; `|| true`, whatever comes after a `;` and a pipe
-/// to what never fails (`| cat`) decide in its place.
-fn decides(words: &[&str], command: &str) -> bool {
-    let script = match words {
-        [shell, options, script]
-            if shell.ends_with("sh") && options.starts_with('-') && options.ends_with('c') =>
-        {
-            (*script).to_owned()
-        }
-        plain => plain.join(" "),
-    };
-    let script = script.trim();
-    let script = script.strip_prefix("exec ").unwrap_or(script).trim_start();
-    // Wherever the program lies, it is the same one.
-    let program = script.split_whitespace().next().unwrap_or_default();
-    let folder = program.rfind('/').map_or(0, |slash| slash + 1);
-    let Some(rest) = script[folder..].strip_prefix(command) else { return false };
-    if !rest.is_empty() && !rest.starts_with([' ', '|', '>']) {
+/// Whether a probe that runs `words` succeeds or fails as `command` does.
+///
+/// A shell around the command, a redirection and a pipe to `grep` are allowed. `|| true`, anything
+/// after a `;`, and a pipe to a program that never fails (`| cat`) would hide the exit code.
+fn probe_exits_as(words: &[&str], command: &str) -> bool {
+    let script = probe_script(words);
+    let Some(rest) = text_after_command(&script, command) else { return false };
+
+    let has_background_job = rest.replace(">&", "").contains('&');
+    if has_background_job || rest.contains("||") || rest.contains([';', '\n']) {
         return false;
     }
-    let is_alone = !rest.contains("||")
-        && !rest.contains(';')
-        && !rest.contains('\n')
-        && !rest.replace(">&", "").contains('&');
-    let mut stages = rest.split('|').map(str::trim);
-    // What stands beside the command itself sends its output elsewhere, or asks something else.
-    let first = stages.next().unwrap_or_default();
-    let mut is_file = false;
-    let is_sent_away = first
-        .split_whitespace()
-        .all(|word| std::mem::replace(&mut is_file, word.ends_with('>')) || word.contains('>'));
-    // grep fails where what it looks for is not said.
-    let judges = stages.all(|stage| {
-        let mut words = stage.split_whitespace();
-        words.next().is_some_and(|program| matches!(program, "grep" | "egrep" | "fgrep"))
-            && words.all(|word| {
-                !(word.starts_with('-') && !word.starts_with("--") && word.contains('v'))
-                    && word != "--invert-match"
-            })
-    });
-    is_alone && is_sent_away && judges
+
+    let mut pipeline = rest.split('|').map(str::trim);
+    // Any further argument would make the command check something else.
+    let arguments = pipeline.next().unwrap_or_default();
+    has_only_redirections(arguments) && pipeline.all(is_grep_for_match)
+}
+
+/// Returns the script of `sh -c SCRIPT`, or else the whole command line.
+fn probe_script(words: &[&str]) -> String {
+    if let [shell, options, script] = words {
+        let is_script_option = options.starts_with('-') && options.ends_with('c');
+        if shell.ends_with("sh") && is_script_option {
+            return (*script).to_owned();
+        }
+    }
+    words.join(" ")
+}
+
+/// Returns the rest of a script that begins with `command`. `None` if it begins otherwise. A
+/// leading `exec` and the folder of the program are ignored.
+fn text_after_command<'s>(script: &'s str, command: &str) -> Option<&'s str> {
+    let script = script.trim();
+    let script = script.strip_prefix("exec ").unwrap_or(script).trim_start();
+    let program = script.split_whitespace().next().unwrap_or_default();
+    let name_start = program.rfind('/').map_or(0, |slash| slash + 1);
+
+    let rest = script[name_start..].strip_prefix(command)?;
+    let ends_at_word = rest.is_empty() || rest.starts_with([' ', '|', '>']);
+    ends_at_word.then_some(rest)
+}
+
+/// Whether the text only redirects output, as `> /dev/null 2>&1` does.
+fn has_only_redirections(text: &str) -> bool {
+    let mut expects_file = false;
+    for word in text.split_whitespace() {
+        if !expects_file && !word.contains('>') {
+            return false;
+        }
+        expects_file = word.ends_with('>');
+    }
+    true
+}
+
+/// Whether the command is a `grep` that fails if its pattern is not in the input.
+fn is_grep_for_match(command: &str) -> bool {
+    let mut words = command.split_whitespace();
+    let is_grep = matches!(words.next(), Some("grep" | "egrep" | "fgrep"));
+    is_grep && !words.any(inverts_match)
+}
+
+fn inverts_match(argument: &str) -> bool {
+    let is_short_option = argument.starts_with('-') && !argument.starts_with("--");
+    (is_short_option && argument.contains('v')) || argument == "--invert-match"
 }
 
 declare!(redis_must_not_run_as_root: Implies("the Redis container has 'false' at '/securityContext/allowPrivilegeEscalation'"));
 /// The manifests must set `runAsNonRoot: true` and `allowPrivilegeEscalation: false` for Redis.
 #[then("Redis must not run as root and must not escalate its privileges")]
 async fn redis_must_not_run_as_root(world: &mut World) -> Step {
-    let (workload, redis) = redis(world)?;
-    for container in Workload::of(&workload).iter().flat_map(Workload::containers) {
-        if container.name() != redis.container
-            && container.json["securityContext"]["privileged"] == true
-        {
-            let why = format!(
-                "({}) is in the pod of Redis, and only Redis was checked",
-                workload.place_of(&container.pointer)
-            );
-            world.not_asked(format!("the privileged container {}", container.name()), &why);
-        }
-    }
-    let pod = format!("{}/spec/securityContext/runAsNonRoot", redis.template);
-    let own = format!("{}/securityContext/runAsNonRoot", redis.container_pointer());
-    let non_root = workload.json.pointer(&own).or_else(|| workload.json.pointer(&pod));
+    let (workload, redis) = checked_redis(world)?;
+    note_privileged_sidecars(world, &workload, &redis);
     let mut failures = Vec::new();
+
+    let of_pod = format!("{}/spec/securityContext/runAsNonRoot", redis.template);
+    let of_container = format!("{}/securityContext/runAsNonRoot", redis.container_pointer());
+    let non_root = workload.json.pointer(&of_container).or_else(|| workload.json.pointer(&of_pod));
     if non_root != Some(&Value::Bool(true)) {
-        let failure = Failure::violated_at(workload.place_of(&own), "runAsNonRoot is not true");
+        let failure =
+            Failure::violated_at(workload.place_of(&of_container), "runAsNonRoot is not true");
         failures.push(failure.fixed_by(
             "Set `runAsNonRoot: true`. The container starts only if its `runAsUser` is not 0.",
         ));
     }
+
     let escalation =
         format!("{}/securityContext/allowPrivilegeEscalation", redis.container_pointer());
     if workload.at(&escalation) != Some(&Value::Bool(false)) {
@@ -361,19 +396,41 @@ async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     Failure::all(failures)
 }
 
-/// The other workloads, and the claims and volumes that they use.
-fn storage_of_others(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
+/// Records each other privileged container in the pod of Redis as not checked.
+fn note_privileged_sidecars(world: &mut World, workload: &Object, redis: &Redis) {
+    let Some(pod) = Workload::of(workload) else { return };
+    for container in pod.containers() {
+        let is_privileged = container.json["securityContext"]["privileged"] == true;
+        if is_privileged && container.name() != redis.container {
+            let reason = format!(
+                "({}) is in the pod of Redis, and only Redis was checked",
+                workload.place_of(&container.pointer)
+            );
+            world.not_asked(format!("the privileged container {}", container.name()), &reason);
+        }
+    }
+}
+
+/// Returns the objects that may have persistent storage although the step forbids it: the other
+/// workloads, and the claims and volumes that they use.
+fn objects_allowed_storage(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
     // The built-in document forbids storage for Redis only. A team that writes the step means every
     // object, as it says.
     if !world.stage.case.is_built_in() {
         return Ok(Vec::new());
     }
-    let (redis, idle) = (world.stage.redis()?.workload, set.idle_claims());
-    let is_for_redis = |key: &ObjectKey| {
-        *key == redis
-            || (key.name.contains("redis") && idle.values().any(|claim| claim.key() == *key))
-    };
-    Ok(set.objects.iter().map(Object::key).filter(|key| !is_for_redis(key)).collect())
+
+    let redis = world.stage.redis()?.workload;
+    let unused_claims = set.idle_claims();
+    let mut allowed = Vec::new();
+    for key in set.objects.iter().map(Object::key) {
+        let is_unused_redis_claim =
+            key.name.contains("redis") && unused_claims.values().any(|claim| claim.key() == key);
+        if key != redis && !is_unused_redis_claim {
+            allowed.push(key);
+        }
+    }
+    Ok(allowed)
 }
 
 /// Searches the manifests for persistent storage. The data of Redis must not outlive its pod.
@@ -381,55 +438,58 @@ fn storage_of_others(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
 #[then("no object is a PersistentVolume or a claim, or asks for one")]
 async fn no_object_persists(world: &mut World) -> Step {
     let set = world.stage.written()?;
-    let of_others = storage_of_others(world, &set)?;
+    let allowed = objects_allowed_storage(world, &set)?;
+    let checked = set.objects.iter().filter(|object| !allowed.contains(&object.key()));
+    Failure::all(checked.flat_map(storage_violations))?;
+
+    // A hostPath or a network share outlives the pod without any claim.
+    let (workload, redis) = checked_redis(world)?;
+    let data = &redis.role.data;
+    let volumes_below = data.below.iter().map(|(_, volume)| volume);
+    let mut volumes = std::iter::once(&data.volume).chain(volumes_below);
+    let Some(volume) = volumes.find(|volume| volume.outlives_the_pod()) else { return Ok(()) };
+
+    let message = format!("the data directory {} is on {}", data.dir, describe_volume(volume));
+    let title = format!(
+        "the data directory is on {}, which outlives its pod",
+        describe_volume_for_title(volume)
+    );
+    Err(Failure::violated_at(workload.place_of(&data.mount), message)
+        .titled("the data directory is on a volume that outlives its pod")
+        .titled(&title))
+}
+
+/// Returns a failure if the object is a volume or claim, and one for each claim that it creates or
+/// mounts.
+fn storage_violations(object: &Object) -> Vec<Failure> {
+    let key = object.key();
     let mut failures = Vec::new();
-    for object in set.objects.iter().filter(|object| !of_others.contains(&object.key())) {
-        let key = object.key();
-        if matches!(key.kind.as_str(), "PersistentVolume" | "PersistentVolumeClaim") {
-            failures.push(
-                Failure::violated_at(object.place.clone(), format!("{key} is there"))
-                    .titled(&format!("the manifests have {key}, expected no persistent storage")),
-            );
-        }
-        for (pointer, template) in object.items_at("/spec/volumeClaimTemplates") {
+    if matches!(key.kind.as_str(), "PersistentVolume" | "PersistentVolumeClaim") {
+        failures.push(
+            Failure::violated_at(object.place.clone(), format!("{key} is there"))
+                .titled(&format!("the manifests have {key}, expected no persistent storage")),
+        );
+    }
+
+    for (pointer, template) in object.items_at("/spec/volumeClaimTemplates") {
+        failures.push(Failure::violated_at(
+            object.place_of(&pointer),
+            format!("{key} makes the claim {}", template["metadata"]["name"]),
+        ));
+    }
+
+    let Some(workload) = Workload::of(object) else { return failures };
+    for (pointer, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
+        let is_claim = volume.get("persistentVolumeClaim").is_some()
+            || volume.pointer("/ephemeral/volumeClaimTemplate").is_some();
+        if is_claim {
             failures.push(Failure::violated_at(
                 object.place_of(&pointer),
-                format!("{key} makes the claim {}", template["metadata"]["name"]),
+                format!("{key} mounts a claim as volume {}", volume["name"]),
             ));
         }
-        let volumes = Workload::of(object)
-            .map(|workload| object.items_at(&format!("{}/volumes", workload.pod_spec())));
-        for (pointer, volume) in volumes.into_iter().flatten() {
-            if volume.get("persistentVolumeClaim").is_some()
-                || volume.pointer("/ephemeral/volumeClaimTemplate").is_some()
-            {
-                failures.push(Failure::violated_at(
-                    object.place_of(&pointer),
-                    format!("{key} mounts a claim as volume {}", volume["name"]),
-                ));
-            }
-        }
     }
-    Failure::all(failures)?;
-    // A directory of the node and a share outlive the pod without any claim.
-    let (workload, redis) = redis(world)?;
-    let data = &redis.role.data;
-    let below = data.below.iter().map(|(_, volume)| volume);
-    if let Some(volume) =
-        std::iter::once(&data.volume).chain(below).find(|volume| volume.outlives_the_pod())
-    {
-        let place = workload.place_of(&data.mount);
-        return Err(Failure::violated_at(
-            place,
-            format!("the data directory {} is on {}", data.dir, describe(volume)),
-        )
-        .titled("the data directory is on a volume that outlives its pod")
-        .titled(&format!(
-            "the data directory is on {}, which outlives its pod",
-            describe_without_path(volume)
-        )));
-    }
-    Ok(())
+    failures
 }
 
 #[cfg(test)]
@@ -455,7 +515,7 @@ mod tests {
     #[case(&["sh", "-c", "true # redis-cli ping"], false)]
     #[case(&[], false)]
     fn a_probe_ends_as_its_command_does(#[case] words: &[&str], #[case] decided: bool) {
-        assert_eq!(decides(words, "redis-cli ping"), decided);
+        assert_eq!(probe_exits_as(words, "redis-cli ping"), decided);
     }
 
     #[test]
@@ -472,7 +532,7 @@ mod tests {
         let scales = |name: &str| {
             let set =
                 ManifestSet::parse(&text(name), std::path::Path::new("a.yaml")).expect("manifests");
-            scaler_of(&set, &workload).is_some()
+            autoscaler_of(&set, &workload).is_some()
         };
         assert!(scales("redis") && !scales("dispatcher"));
     }

@@ -4,7 +4,7 @@
 use super::endpoints::{self, Selection};
 use crate::{
     manifest::{
-        Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload, json,
+        Container, Index, ManifestSet, Object, ObjectKey, Place, Roles, Workload, json,
         roles::{Listener, ListenerKind, Server, has_words, is_tunnel},
     },
     rules::{Exposure, loopback_bind, push_new},
@@ -13,46 +13,49 @@ use crate::{
         stage::services::{services, targets},
     },
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-/// The ways from outside to some servers.
+/// The ways from outside the cluster to some Redis and Sentinel servers.
 #[derive(Default)]
 pub(super) struct Openings {
+    /// One for each way that leads to a server, or may lead to one.
     pub(super) failures: Vec<Failure>,
-    /// The tunnels, and the containers beside a server with an open port, that are not known to
-    /// lead to it.
+    /// The tunnels, and the sidecars with an open port, that are not known to lead to a server.
     pub(super) sidecars: Vec<String>,
 }
 
 impl Openings {
+    /// Finds the ways to the servers of these workloads, also through proxies, consoles and
+    /// tunnels.
     pub(super) fn of(set: &ManifestSet, roles: &Roles, workloads: &[ObjectKey]) -> Self {
         let servers: Vec<&Server> =
             roles.servers().filter(|server| workloads.contains(&server.id.workload)).collect();
-        let listeners = Listener::with_gateways(&Index::of(set), &servers);
+        let all_listeners = Listener::with_gateways(&Index::of(set), &servers);
 
-        let mut found = Self::default();
+        let mut openings = Self::default();
         for workload in set.workloads() {
             let key = workload.object.key();
-            let own = listeners.iter().filter(|listener| listener.id.workload == key);
-            let (tunnels, listeners): (Vec<&Listener>, Vec<&Listener>) =
-                own.partition(|listener| listener.kind == ListenerKind::Tunnel);
-            found.add_tunnels(&workload, &tunnels);
+            let (tunnels, listeners): (Vec<&Listener>, Vec<&Listener>) = all_listeners
+                .iter()
+                .filter(|listener| listener.id.workload == key)
+                .partition(|listener| listener.kind == ListenerKind::Tunnel);
+            openings.add_tunnels(&workload, &tunnels);
             if listeners.is_empty() {
                 continue;
             }
 
             let servers =
                 servers.iter().copied().filter(|server| server.id.workload == key).collect();
-            let pod = Pod { workload, roles, servers, listeners };
-            for opening in of_host(&pod).into_iter().chain(of_services(set, &pod)) {
-                found.add(pod.behind(opening.port), opening.failure);
+            let pod = ListeningPod { workload, roles, servers, listeners };
+            for opening in host_openings(&pod).into_iter().chain(service_openings(set, &pod)) {
+                openings.add(pod.owner_of(opening.port), opening.failure);
             }
         }
-        found
+        openings
     }
 
-    /// `known` are the tunnels of this workload that name a way to the servers. The routes of any
-    /// other may be kept outside.
+    /// `known` are the tunnels of this workload that name a route to the servers. The routes of any
+    /// other tunnel may be configured outside the manifests.
     fn add_tunnels(&mut self, workload: &Workload<'_>, known: &[&Listener]) {
         for container in workload.containers().filter(is_tunnel) {
             let name = container.name();
@@ -61,33 +64,32 @@ impl Openings {
                 push_new(&mut self.sidecars, format!("container {name}"));
                 continue;
             };
-            let seen =
+
+            let message =
                 format!("{} opens a tunnel from the outside to Redis", workload.object.subject());
-            let failure = Failure::violated_at(tunnel.id.place.clone(), seen)
+            let failure = Failure::violated_at(tunnel.id.place.clone(), message)
                 .fixed_by("Remove the route to Redis from the tunnel.");
-            self.add(
-                if tunnel.is_certain {
-                    Behind::Redis
-                } else {
-                    Behind::PossibleProxy(name.to_owned())
-                },
-                failure,
-            );
+            let owner = if tunnel.is_certain {
+                PortOwner::Redis
+            } else {
+                PortOwner::PossibleProxy(name.to_owned())
+            };
+            self.add(owner, failure);
         }
     }
 
-    fn add(&mut self, behind: Behind, failure: Failure) {
-        match behind {
-            Behind::Redis => self.failures.push(failure),
-            Behind::PossibleProxy(name) => {
+    fn add(&mut self, owner: PortOwner, failure: Failure) {
+        match owner {
+            PortOwner::Redis => self.failures.push(failure),
+            PortOwner::PossibleProxy(name) => {
                 let doubt = format!(
                     "the manifests do not show whether container {name} forwards this port to \
                      Redis"
                 );
                 self.failures.push(failure.unless(Some(doubt)));
             }
-            Behind::Sidecar(name) => push_new(&mut self.sidecars, format!("container {name}")),
-            Behind::Nothing => {}
+            PortOwner::Sidecar(name) => push_new(&mut self.sidecars, format!("container {name}")),
+            PortOwner::Unrelated => {}
         }
     }
 }
@@ -96,28 +98,32 @@ impl Openings {
 struct Opening {
     /// `None` if it may lead to any port.
     port: Option<u16>,
-    /// What to report if Redis is behind it.
+    /// The failure to report if Redis is behind the port.
     failure: Failure,
 }
 
-/// What accepts the connections at a port.
-enum Behind {
+/// The process that accepts the connections at a port.
+enum PortOwner {
+    /// A server, or a proxy that certainly leads to one.
     Redis,
+    /// The container of this name, which may forward the connections to a server.
     PossibleProxy(String),
+    /// The container of this name, which does not look like a proxy.
     Sidecar(String),
-    Nothing,
+    /// An exporter, or nothing that leads to a server.
+    Unrelated,
 }
 
-/// A pod with a server, or with a proxy for one.
-struct Pod<'a> {
+/// A pod with a server, or with a proxy or web console for one.
+struct ListeningPod<'a> {
     workload: Workload<'a>,
     roles: &'a Roles,
     servers: Vec<&'a Server>,
     listeners: Vec<&'a Listener>,
 }
 
-impl Pod<'_> {
-    /// What it is if it has no server.
+impl ListeningPod<'_> {
+    /// Returns the word by which messages call the pod if it has no server.
     fn noun(&self) -> &'static str {
         if self.listeners.iter().all(|listener| listener.kind == ListenerKind::Console) {
             "web console"
@@ -126,152 +132,189 @@ impl Pod<'_> {
         }
     }
 
-    fn behind(&self, port: Option<u16>) -> Behind {
-        let is_on_loopback = |listener: &Listener| {
-            self.servers.iter().any(|one| one.id == listener.id && loopback_bind(one).is_some())
-        };
-        let reachable = self.listeners.iter().filter(|listener| !is_on_loopback(listener));
-        let matching = reachable.filter(|listener| port.is_none_or(|port| listener.may_have(port)));
-        let listener = matching.max_by_key(|listener| listener.is_certain);
+    /// Decides which process accepts the connections at a port. `None` stands for any port.
+    fn owner_of(&self, port: Option<u16>) -> PortOwner {
+        let listener = self
+            .listeners
+            .iter()
+            .filter(|listener| !self.is_on_loopback(listener))
+            .filter(|listener| port.is_none_or(|port| listener.may_have(port)))
+            .max_by_key(|listener| listener.is_certain);
         if listener.is_some_and(|listener| listener.is_certain) {
-            return Behind::Redis;
+            return PortOwner::Redis;
         }
 
-        let key = self.workload.object.key();
-        if self
-            .roles
-            .exporters
-            .iter()
-            .any(|exporter| exporter.id.workload == key && Some(exporter.port) == port)
-        {
-            return Behind::Nothing;
+        if port.is_some_and(|port| self.has_exporter_at(port)) {
+            return PortOwner::Unrelated;
         }
         if let Some(listener) = listener {
-            return Behind::PossibleProxy(listener.id.name.clone());
+            return PortOwner::PossibleProxy(listener.id.name.clone());
         }
         if self.servers.is_empty() {
-            return Behind::Nothing;
+            return PortOwner::Unrelated;
         }
+        self.owner_of_unknown_port(port)
+    }
 
-        let is_server = |container: &Container<'_>| {
-            self.servers.iter().any(|server| server.id.pointer == container.pointer)
-        };
+    /// Decides between the servers and their sidecars for a port that no listener is known to have.
+    fn owner_of_unknown_port(&self, port: Option<u16>) -> PortOwner {
         let sidecars: Vec<_> = self
             .workload
             .containers()
-            .filter(|container| !container.init && !is_server(container))
+            .filter(|container| !container.init && !self.is_server(container))
             .collect();
-        let owner = sidecars
-            .iter()
-            .find(|container| port.is_some_and(|port| container.ports().contains(&port)));
-        let is_private = self.servers.iter().all(|server| loopback_bind(server).is_some());
+        let sidecar_with_port = match port {
+            Some(port) => sidecars.iter().find(|sidecar| sidecar.ports().contains(&port)),
+            None => None,
+        };
+
+        let are_servers_on_loopback =
+            self.servers.iter().all(|server| loopback_bind(server).is_some());
         // A server has more ports than the manifests may show, such as the bus of a Cluster.
-        if owner.is_none() && !is_private {
-            return Behind::Redis;
+        if sidecar_with_port.is_none() && !are_servers_on_loopback {
+            return PortOwner::Redis;
         }
 
-        let Some(sidecar) = owner.or(sidecars.first()) else { return Behind::Nothing };
+        let Some(sidecar) = sidecar_with_port.or(sidecars.first()) else {
+            return PortOwner::Unrelated;
+        };
         let name = sidecar.name().to_owned();
-        let names = format!("{name} {}", sidecar.image().base());
-        let is_like_a_proxy =
-            ["proxy", "redis", "tls", "tunnel", "webdis"].iter().any(|word| names.contains(word));
-        if is_private && !is_like_a_proxy {
-            Behind::Sidecar(name)
+        if are_servers_on_loopback && !looks_like_proxy(sidecar) {
+            PortOwner::Sidecar(name)
         } else {
-            Behind::PossibleProxy(name)
+            PortOwner::PossibleProxy(name)
         }
+    }
+
+    /// Whether the listener is a server that binds only to loopback.
+    fn is_on_loopback(&self, listener: &Listener) -> bool {
+        self.servers
+            .iter()
+            .any(|server| server.id == listener.id && loopback_bind(server).is_some())
+    }
+
+    fn is_server(&self, container: &Container<'_>) -> bool {
+        self.servers.iter().any(|server| server.id.pointer == container.pointer)
+    }
+
+    fn has_exporter_at(&self, port: u16) -> bool {
+        let key = self.workload.object.key();
+        let exporters = &self.roles.exporters;
+        exporters.iter().any(|exporter| exporter.id.workload == key && exporter.port == port)
+    }
+
+    /// Returns the ports at which the pod is known to accept connections for Redis.
+    fn ports(&self) -> Vec<u16> {
+        self.listeners.iter().flat_map(|listener| listener.ports.clone()).collect()
     }
 
     /// Whether a Service for a port of Redis selects no workload, and would select this one with
     /// more labels, such as `role: master`.
     fn may_be_labelled_for(&self, set: &ManifestSet, service: &Object) -> bool {
-        let wanted = json::map(&service.json, "/spec/selector");
-        if wanted.is_empty() || service.namespace() != self.workload.object.namespace() {
+        let selector = json::map(&service.json, "/spec/selector");
+        if selector.is_empty() || service.namespace() != self.workload.object.namespace() {
             return false;
         }
 
-        let pods = self.workload.pod_labels();
-        let fits = pods.iter().any(|labels| {
-            wanted.iter().all(|(key, value)| labels.get(key).is_none_or(|own| own == value))
-        });
-        let mut ports = json::list(&service.json, "/spec/ports")
+        let labels_fit =
+            self.workload.pod_labels().iter().any(|labels| has_no_conflict(selector, labels));
+        let ports = self.ports();
+        let leads_to_listener = json::list(&service.json, "/spec/ports")
             .iter()
-            .filter_map(|entry| target(service, entry, &self.workload));
-        let has_port =
-            ports.any(|port| self.listeners.iter().any(|listener| listener.ports.contains(&port)));
-        fits && has_port
-            && !set
-                .workloads()
-                .any(|workload| services(set, &workload).any(|other| other.key() == service.key()))
+            .filter_map(|entry| target_port(service, entry, &self.workload))
+            .any(|port| ports.contains(&port));
+        labels_fit && leads_to_listener && !selects_any_workload(set, service)
     }
 }
 
-/// Published ports, ports of the host, and the network of the host.
-fn of_host(pod: &Pod<'_>) -> Vec<Opening> {
+/// Guesses from the name of the container and of its image.
+fn looks_like_proxy(container: &Container<'_>) -> bool {
+    let names = format!("{} {}", container.name(), container.image().base());
+    ["proxy", "redis", "tls", "tunnel", "webdis"].iter().any(|word| names.contains(word))
+}
+
+/// Whether each label of the selector is either absent from `labels` or has the same value there.
+fn has_no_conflict(selector: &Map<String, Value>, labels: &Map<String, Value>) -> bool {
+    selector.iter().all(|(key, wanted)| labels.get(key).is_none_or(|value| value == wanted))
+}
+
+fn selects_any_workload(set: &ManifestSet, service: &Object) -> bool {
+    let key = service.key();
+    set.workloads().any(|workload| services(set, &workload).any(|other| other.key() == key))
+}
+
+/// Returns the openings on the host: published ports, `hostPort` and the host network.
+fn host_openings(pod: &ListeningPod<'_>) -> Vec<Opening> {
     let workload = &pod.workload;
     let object = workload.object;
-    let mut all = Vec::new();
-    let of_listeners = object.open_listeners().map(|(port, place)| (Some(port), place.clone()));
-    for (port, place) in of_listeners.chain(object.open_port().map(|place| (None, place))) {
-        let failure = Failure::violated_at(
-            place,
-            format!("{} publishes its port to other machines", object.subject()),
-        );
-        all.push(Opening {
-            port,
-            failure: failure.fixed_by("Publish the port on `127.0.0.1` only, or remove it."),
-        });
-    }
-    if let Some(place) = object.host_network() {
-        let failure = Failure::violated_at(
-            place,
-            format!("{} uses the network of its host", object.subject()),
-        );
-        all.push(Opening { port: None, failure });
-    }
+    let mut openings = compose_openings(object);
 
     let pointer = format!("{}/hostNetwork", workload.pod_spec());
     if object.at(&pointer) == Some(&Value::Bool(true)) {
-        all.push(Opening {
-            port: None,
-            failure: violation(
-                pod,
-                &Exposure { object, pointer, how: "uses the host's network".into() },
-            ),
-        });
+        let exposure = Exposure { object, pointer, how: "uses the host's network".into() };
+        openings.push(Opening { port: None, failure: violation(pod, &exposure) });
     }
+
     for (pointer, entry) in workload.containers().flat_map(|container| container.items("ports")) {
-        if entry["hostPort"].as_u64() > Some(0) {
+        if entry["hostPort"].as_u64().is_some_and(|port| port > 0) {
             let exposure = Exposure {
                 object,
                 pointer: format!("{pointer}/hostPort"),
                 how: "has a port of the host".into(),
             };
             let port = entry["containerPort"].as_u64().and_then(|port| port.try_into().ok());
-            all.push(Opening { port, failure: violation(pod, &exposure) });
+            openings.push(Opening { port, failure: violation(pod, &exposure) });
         }
     }
-    all
+    openings
 }
 
-fn of_services(set: &ManifestSet, pod: &Pod<'_>) -> Vec<Opening> {
-    let mut all = Vec::new();
-    for service in services(set, &pod.workload) {
-        all.extend(of_service(set, service, pod));
+/// Returns the published ports and the host network of a Compose service.
+fn compose_openings(object: &Object) -> Vec<Opening> {
+    let mut openings = Vec::new();
+    for (port, place) in object.open_listeners() {
+        openings.push(published_port(object, Some(port), place.clone()));
     }
+    if let Some(place) = object.open_port() {
+        openings.push(published_port(object, None, place));
+    }
+
+    if let Some(place) = object.host_network() {
+        let message = format!("{} uses the network of its host", object.subject());
+        openings.push(Opening { port: None, failure: Failure::violated_at(place, message) });
+    }
+    openings
+}
+
+fn published_port(object: &Object, port: Option<u16>, place: Place) -> Opening {
+    let message = format!("{} publishes its port to other machines", object.subject());
+    let failure = Failure::violated_at(place, message)
+        .fixed_by("Publish the port on `127.0.0.1` only, or remove it.");
+    Opening { port, failure }
+}
+
+/// Returns the openings of each Service that leads to the pod, or may lead to it.
+fn service_openings(set: &ManifestSet, pod: &ListeningPod<'_>) -> Vec<Opening> {
+    // Services that select the pod.
+    let mut openings = Vec::new();
+    for service in services(set, &pod.workload) {
+        openings.extend(openings_through(set, service, pod));
+    }
+
+    // Services that may select it later.
     for service in set.of_kind("Service").filter(|service| pod.may_be_labelled_for(set, service)) {
         let doubt = format!(
             "{} selects by labels that a pod of {} may get while it runs",
             service.key(),
             pod.workload.object.key()
         );
-        for Opening { port, failure } in of_service(set, service, pod) {
-            all.push(Opening { port, failure: failure.unless(Some(doubt.clone())) });
+        for Opening { port, failure } in openings_through(set, service, pod) {
+            openings.push(Opening { port, failure: failure.unless(Some(doubt.clone())) });
         }
     }
 
-    let ports: Vec<u16> =
-        pod.listeners.iter().flat_map(|listener| listener.ports.clone()).collect();
+    // Services without a selector.
+    let ports = pod.ports();
     for service in set.of_kind("Service") {
         let Some(Selection { port, doubt }) =
             endpoints::selection(set, service, &pod.workload, &ports)
@@ -279,67 +322,84 @@ fn of_services(set: &ManifestSet, pod: &Pod<'_>) -> Vec<Opening> {
             continue;
         };
         // A proxy or console has a port such as 80, which says nothing about an unknown address.
-        if doubt.is_none() || !pod.servers.is_empty() {
-            let failures = of_service(set, service, pod)
-                .into_iter()
-                .map(|opening| opening.failure.unless(doubt.clone()));
-            all.extend(failures.take(1).map(|failure| Opening { port: Some(port), failure }));
+        if doubt.is_some() && pod.servers.is_empty() {
+            continue;
+        }
+        if let Some(first) = openings_through(set, service, pod).into_iter().next() {
+            openings.push(Opening { port: Some(port), failure: first.failure.unless(doubt) });
         }
     }
-    all
+    openings
 }
 
-fn of_service(set: &ManifestSet, service: &Object, pod: &Pod<'_>) -> Vec<Opening> {
-    let mut exposures = match Exposure::of_service(set, service) {
-        Some(own) if own.object.kind() == "Service" => vec![own],
-        _ => Exposure::routes_to(set, service).collect(),
-    };
-    let full_name = format!(".{}.{}.svc", service.name(), service.namespace());
-    for alias in set.of_kind("Service").filter(|alias| {
-        format!(".{}", json::text(&alias.json, "/spec/externalName")).contains(&full_name)
-    }) {
-        exposures.extend(Exposure::routes_to(set, alias));
-    }
-
-    let mut all = Vec::new();
-    for mut exposure in exposures {
+/// Returns an opening for each port of the Service that can be reached from outside.
+fn openings_through(set: &ManifestSet, service: &Object, pod: &ListeningPod<'_>) -> Vec<Opening> {
+    let mut openings = Vec::new();
+    for mut exposure in exposures_of(set, service) {
         if pod.servers.is_empty() {
             exposure.how +=
                 &format!(", in front of the {} {}", pod.noun(), pod.workload.object.key());
         }
+
         let entries = opened_ports(service, exposure.object);
         if entries.is_empty() {
-            all.push(Opening { port: None, failure: violation(pod, &exposure) });
+            openings.push(Opening { port: None, failure: violation(pod, &exposure) });
         }
         for entry in entries {
-            all.push(Opening {
-                port: target(service, entry, &pod.workload),
+            openings.push(Opening {
+                port: target_port(service, entry, &pod.workload),
                 failure: violation(pod, &exposure),
             });
         }
     }
-    all
+    openings
 }
 
-/// The ports of the Service that a route names, or else all.
-fn opened_ports<'s>(service: &'s Object, by: &Object) -> Vec<&'s Value> {
-    let all = json::list(&service.json, "/spec/ports");
-    let text = format!("{} {}", by.json["spec"], by.json["data"]);
+/// Returns the Service itself if it is open to the outside, or else the routes to it. Adds the
+/// routes to each `ExternalName` Service that is an alias for it.
+fn exposures_of<'set>(set: &'set ManifestSet, service: &'set Object) -> Vec<Exposure<'set>> {
+    let mut exposures = match Exposure::of_service(set, service) {
+        Some(exposure) if exposure.object.kind() == "Service" => vec![exposure],
+        _ => Exposure::routes_to(set, service).collect(),
+    };
+
+    let full_name = format!(".{}.{}.svc", service.name(), service.namespace());
+    for alias in set.of_kind("Service") {
+        let external_name = json::text(&alias.json, "/spec/externalName");
+        if format!(".{external_name}").contains(&full_name) {
+            exposures.extend(Exposure::routes_to(set, alias));
+        }
+    }
+    exposures
+}
+
+/// Returns the ports of the Service that the route names, or all if it names none.
+fn opened_ports<'s>(service: &'s Object, route: &Object) -> Vec<&'s Value> {
+    let entries = json::list(&service.json, "/spec/ports");
+    let text = format!("{} {}", route.json["spec"], route.json["data"]);
     let is_named = |entry: &&Value| {
         has_words(&text, &entry["port"].to_string()) || has_words(&text, json::text(entry, "/name"))
     };
-    let named: Vec<&Value> = all.iter().filter(is_named).collect();
-    if named.is_empty() { all.iter().collect() } else { named }
+    let named: Vec<&Value> = entries.iter().filter(is_named).collect();
+    if named.is_empty() { entries.iter().collect() } else { named }
 }
 
-fn target(service: &Object, entry: &Value, workload: &Workload<'_>) -> Option<u16> {
-    targets(&[service], workload, entry["port"].as_u64()?).pop()?.try_into().ok()
+/// Returns the port of the pod to which an entry in `ports` of the Service leads.
+fn target_port(service: &Object, entry: &Value, workload: &Workload<'_>) -> Option<u16> {
+    let service_port = entry["port"].as_u64()?;
+    let pod_port = targets(&[service], workload, service_port).pop()?;
+    pod_port.try_into().ok()
 }
 
-fn violation(pod: &Pod<'_>, Exposure { object, pointer, how }: &Exposure<'_>) -> Failure {
-    let failure = Failure::violated_at(object.place_of(pointer), format!("{} {how}", object.key()))
-        .titled(&format!("{} exposes Redis", object.key()))
-        .titled(&format!("{} {how}", object.key()));
+/// Builds the failure for an exposure of the pod, with its fix.
+fn violation(pod: &ListeningPod<'_>, exposure: &Exposure<'_>) -> Failure {
+    let Exposure { object, pointer, how } = exposure;
+    let key = object.key();
+    let message = format!("{key} {how}");
+    let failure = Failure::violated_at(object.place_of(pointer), &message)
+        .titled(&format!("{key} exposes Redis"))
+        .titled(&message);
+
     // A proxy may serve more than Redis.
     if pod.servers.is_empty() {
         return failure.fixed_by(format!(
@@ -348,10 +408,10 @@ fn violation(pod: &Pod<'_>, Exposure { object, pointer, how }: &Exposure<'_>) ->
         ));
     }
 
-    let change = match pointer.rsplit('/').next().unwrap_or_default() {
-        "type" => format!("Give {} `type: ClusterIP`.", object.key()),
-        "" => format!("Remove the route to Redis from {}.", object.key()),
-        field => format!("Remove `{field}` from {}.", object.key()),
+    let fix = match pointer.rsplit('/').next().unwrap_or_default() {
+        "type" => format!("Give {key} `type: ClusterIP`."),
+        "" => format!("Remove the route to Redis from {key}."),
+        field => format!("Remove `{field}` from {key}."),
     };
-    failure.fixed_by(change)
+    failure.fixed_by(fix)
 }

@@ -1,4 +1,5 @@
-//! Steps about the pods that the set asks for, and the address of one.
+//! The step that checks that every pod has the objects that it refers to. Also builds the
+//! standalone pods that other steps start, and finds their addresses.
 
 use crate::{
     base::{assumption::Kind, wait::Look},
@@ -12,15 +13,15 @@ use crate::{
         },
     },
     targets::{
-        RESTARTS, Target, permanent_obstacle,
+        Applied, RESTARTS, Target, permanent_obstacle,
         status::{ContainerKind, ContainerState, ContainerStatus},
     },
 };
 use cucumber::then;
 use serde_json::{Value, json};
 
-/// A pod that stands by itself, in a form that the strictest namespace takes; `container` says what
-/// runs in it, by that user.
+/// Builds a pod without a controller that runs `container` as `user`. A namespace with the
+/// strictest Pod Security level accepts it.
 pub(crate) fn lone_pod(
     namespace: &str,
     name: &str,
@@ -31,34 +32,47 @@ pub(crate) fn lone_pod(
     container["imagePullPolicy"] = json!("IfNotPresent");
     container["securityContext"] =
         json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
-    let security = json!({ "runAsNonRoot": true, "runAsUser": user, "runAsGroup": user, "seccompProfile": { "type": "RuntimeDefault" } });
+
+    let security = json!({
+        "runAsNonRoot": true,
+        "runAsUser": user,
+        "runAsGroup": user,
+        "seccompProfile": { "type": "RuntimeDefault" },
+    });
     let pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name, "namespace": namespace, "labels": labels },
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": { "name": name, "namespace": namespace, "labels": labels },
         "spec": {
-            "terminationGracePeriodSeconds": 1, "enableServiceLinks": false, "automountServiceAccountToken": false,
-            "securityContext": security, "containers": [container],
+            "terminationGracePeriodSeconds": 1,
+            "enableServiceLinks": false,
+            "automountServiceAccountToken": false,
+            "securityContext": security,
+            "containers": [container],
         },
     });
     Object::made(pod, Place::default())
 }
 
 impl Stage {
-    /// The address of a pod that stands by itself, once it is ready.
+    /// Waits until a standalone pod is ready, and returns its IP address.
     pub(crate) async fn address_of(&self, pod: &ObjectKey) -> Step<String> {
-        let poll = async |target: &dyn Target| {
-            let Some(live) = target.get(pod).await? else {
-                return Ok(Look::NotYet("it is not there".into()));
-            };
-            if let Some(obstacle) = permanent_obstacle(&live, "", RESTARTS) {
-                return Err(Failure::broken(format!("{pod} does not start: {}", obstacle.words)));
-            }
-            let address = live["status"]["podIP"].as_str().filter(|_| holds(&live, "Ready"));
-            Ok(address.map_or_else(
-                || Look::NotYet(live["status"].to_string()),
-                |address| Look::Ready(address.to_owned()),
-            ))
-        };
+        let poll = async |target: &dyn Target| poll_address(target, pod).await;
         self.watch(self.default_timeout(), format!("{pod} to be ready"), poll).await
+    }
+}
+
+async fn poll_address(target: &dyn Target, pod: &ObjectKey) -> Step<Look<String>> {
+    let Some(live) = target.get(pod).await? else {
+        return Ok(Look::NotYet("it is not there".into()));
+    };
+    if let Some(obstacle) = permanent_obstacle(&live, "", RESTARTS) {
+        return Err(Failure::broken(format!("{pod} does not start: {}", obstacle.words)));
+    }
+
+    match live["status"]["podIP"].as_str() {
+        Some(address) if holds(&live, "Ready") => Ok(Look::Ready(address.to_owned())),
+        _ => Ok(Look::NotYet(live["status"].to_string())),
     }
 }
 
@@ -68,21 +82,17 @@ impl Stage {
 async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     let set = world.stage.set()?;
     let applied = world.stage.applied()?.clone();
-    // What asks for no pod now has none: scaled to zero, or due at another time.
-    let asks = |object: &&Object| {
-        object.kind() != "CronJob"
-            && Workload::of(object).is_some_and(|workload| workload.replicas() != Some(0))
-    };
-    let workloads: Vec<_> = set
+    let workloads: Vec<ObjectKey> = set
         .objects
         .iter()
-        .filter(asks)
+        .filter(|object| wants_pods_now(object))
         .map(Object::key)
         .filter(|key| world.stage.is_applied(key))
         .collect();
-    if let Err(missing) = no_stand_in_hides_a_fault(&world.stage) {
+
+    if let Err(failure) = require_objects_in_manifests(&world.stage) {
         world.stage.assumed.withdraw(Kind::Invented);
-        return Err(missing.fixed_by(
+        return Err(failure.fixed_by(
             "Add the missing object to the resources, or correct the name by which the pod refers \
              to it.",
         ));
@@ -90,83 +100,104 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     if workloads.is_empty() {
         return Err(Failure::violated("the set has no pod at all"));
     }
-    let poll = async |target: &dyn Target| {
-        for key in &workloads {
-            let own = pods_of(target, key).await?;
-            if !own.is_empty() && own.iter().all(was_tried) {
-                continue;
-            }
-            // A target may make no pod of which no container can run. Behind an init container that
-            // was not started, no other one starts.
-            let is_idle = own.is_empty()
-                && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
-            let idle =
-                applied.without_program.iter().find(|without| is_idle && without.owner == *key);
-            let mut init = own
-                .iter()
-                .flat_map(ContainerStatus::all)
-                .filter(|status| status.kind != ContainerKind::Main && status.lacks_image());
-            if let Some(without) =
-                idle.or_else(|| init.find_map(|status| applied.left_out(key, status.name)))
-            {
-                return Err(missing_image(without, &without.container));
-            }
-            return Ok(Look::NotYet(describe(
-                &own,
-                &target.list("Event", Some(&key.namespace)).await?,
-                key,
-            )));
+
+    let timeout = world.stage.default_timeout();
+    let poll = async |target: &dyn Target| poll_pods_started(target, &applied, &workloads).await;
+    world.stage.watch(timeout, "every workload to have its pods".into(), poll).await
+}
+
+/// Whether the object is a workload that is neither scaled to zero nor due at another time.
+fn wants_pods_now(object: &Object) -> bool {
+    object.kind() != "CronJob"
+        && Workload::of(object).is_some_and(|workload| workload.replicas() != Some(0))
+}
+
+/// Ready once each workload has pods, and the kubelet has tried to start all their containers.
+async fn poll_pods_started(
+    target: &dyn Target,
+    applied: &Applied,
+    workloads: &[ObjectKey],
+) -> Step<Look<()>> {
+    for key in workloads {
+        let pods = pods_of(target, key).await?;
+        if !pods.is_empty() && pods.iter().all(was_tried) {
+            continue;
         }
-        Ok(Look::Ready(()))
-    };
-    world
-        .stage
-        .watch(world.stage.default_timeout(), "every workload to have its pods".into(), poll)
-        .await
+
+        require_images(target, applied, key, &pods).await?;
+        let events = target.list("Event", Some(&key.namespace)).await?;
+        return Ok(Look::NotYet(describe(&pods, &events, key)));
+    }
+    Ok(Look::Ready(()))
 }
 
-/// Fails if pods start only because of a stand-in.
-fn no_stand_in_hides_a_fault(stage: &Stage) -> Step {
-    let (set, written) = (stage.set()?, stage.written()?);
-    let must_be_in_a_file = |object: &&Object| match object.kind() {
-        "ServiceAccount" => true,
-        "ConfigMap" if written.of_kind("ConfigMap").next().is_none() => true,
-        // A team that writes this step asks for all of them. The built-in document lists only a
-        // ServiceAccount and one ConfigMap.
-        "ConfigMap" | "Secret" => !stage.case.is_built_in(),
-        _ => false,
-    };
-    let missing = |made: &Object| {
-        Failure::violated_at(
-            made.place.clone(),
-            format!("{} {:?} not found in the manifests", made.kind().to_lowercase(), made.name()),
-        )
-    };
-    Failure::all(
-        set.objects
-            .iter()
-            .filter(|object| stage.is_stand_in(&object.key()))
-            .filter(must_be_in_a_file)
-            .map(missing),
-    )
+/// Fails if the pods of the workload cannot start because the target cannot run one of its images.
+async fn require_images(
+    target: &dyn Target,
+    applied: &Applied,
+    key: &ObjectKey,
+    pods: &[Value],
+) -> Step {
+    // A target may create no pod at all if none of its containers can run.
+    let is_scaled_to_zero =
+        pods.is_empty() && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
+    if is_scaled_to_zero
+        && let Some(left_out) = applied.without_program.iter().find(|entry| entry.owner == *key)
+    {
+        return Err(missing_image(left_out, &left_out.container));
+    }
+
+    // After an init container that was not started, no other container starts.
+    for status in pods.iter().flat_map(ContainerStatus::all) {
+        let blocks_pod = status.kind != ContainerKind::Main && status.lacks_image();
+        if blocks_pod && let Some(left_out) = applied.left_out(key, status.name) {
+            return Err(missing_image(left_out, &left_out.container));
+        }
+    }
+    Ok(())
 }
 
-/// Whether the kubelet has taken up every container of the pod: it runs, has ended, or waits for
-/// its image or after an end.
+/// Fails if pods start only because a stand-in replaces an object that the manifests should have.
+fn require_objects_in_manifests(stage: &Stage) -> Step {
+    let set = stage.set()?;
+    let written = stage.written()?;
+
+    let mut failures = Vec::new();
+    for stand_in in set.objects.iter().filter(|object| stage.is_stand_in(&object.key())) {
+        let must_be_in_manifests = match stand_in.kind() {
+            "ServiceAccount" => true,
+            "ConfigMap" if written.of_kind("ConfigMap").next().is_none() => true,
+            // A team that writes this step asks for all of them. The built-in document lists only a
+            // ServiceAccount and one ConfigMap.
+            "ConfigMap" | "Secret" => !stage.case.is_built_in(),
+            _ => false,
+        };
+        if must_be_in_manifests {
+            let kind = stand_in.kind().to_lowercase();
+            let message = format!("{kind} {:?} not found in the manifests", stand_in.name());
+            failures.push(Failure::violated_at(stand_in.place.clone(), message));
+        }
+    }
+    Failure::all(failures)
+}
+
+/// Whether the kubelet has tried to start every container of the pod.
 fn was_tried(pod: &Value) -> bool {
-    let wanted = pod["spec"]["containers"].as_array().map_or(0, Vec::len);
-    let tried = |status: &ContainerStatus<'_>| match status.state {
+    let container_count = pod["spec"]["containers"].as_array().map_or(0, Vec::len);
+    let tried_count = ContainerStatus::all(pod)
+        .filter(|status| status.kind == ContainerKind::Main && was_container_tried(status))
+        .count();
+    container_count > 0 && tried_count >= container_count
+}
+
+/// Whether the container runs, has ended, crash-loops, or waits for its image.
+fn was_container_tried(status: &ContainerStatus<'_>) -> bool {
+    match status.state {
         ContainerState::Waiting { reason, .. } => {
             reason == "CrashLoopBackOff" || status.lacks_image()
         }
         _ => true,
-    };
-    wanted > 0
-        && ContainerStatus::all(pod)
-            .filter(|status| status.kind == ContainerKind::Main)
-            .filter(tried)
-            .count()
-            >= wanted
+    }
 }
 
 #[cfg(test)]

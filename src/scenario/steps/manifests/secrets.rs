@@ -1,7 +1,7 @@
 //! Steps about Secrets in the manifests.
 
 use crate::{
-    manifest::{ObjectKey, Place},
+    manifest::{ManifestSet, ObjectKey, Place},
     scenario::steps::{Failure, Step, World, stage::invented::supply},
     targets::Capability,
 };
@@ -16,40 +16,46 @@ async fn the_secret_s_key_is(
     secret: String,
     expected: String,
 ) -> Step {
-    // No pod can take a Secret of another namespace.
-    let (set, namespace) = (world.stage.written()?, world.stage.redis()?.workload.namespace);
-    let wanted =
-        ObjectKey { kind: "Secret".into(), namespace: namespace.clone(), name: secret.clone() };
-    let object = set.get(&wanted).ok_or_else(|| {
-        // A Secret is usually kept outside the files. It is a fault if it is in the wrong
-        // namespace, or if the applications do not use it.
-        let is_outside = world.stage.is_stand_in(&wanted) || set.workloads().count() == 1;
-        // A team that writes this step says that its files hold the Secret. The built-in document
-        // does not.
-        if world.stage.case.is_built_in()
-            && is_outside
-            && set.of_kind("Secret").all(|other| other.name() != secret)
-        {
-            return Failure::unsupported(Capability::Field(key.clone()), supply(&wanted));
-        }
-        let place = Place::of_file(&world.stage.case.subject.system.manifests);
-        Failure::violated_at(
-            place,
-            format!("there is no secret {secret} in namespace {namespace} of the manifests"),
-        )
-    })?;
-    let missing = || {
-        Failure::violated_at(object.place.clone(), format!("{wanted} has no key {key} with a text"))
+    let set = world.stage.written()?;
+    // A pod cannot use a Secret of another namespace.
+    let namespace = world.stage.redis()?.workload.namespace;
+    let wanted = ObjectKey { kind: "Secret".into(), namespace, name: secret.clone() };
+    let Some(object) = set.get(&wanted) else {
+        return Err(missing_secret(world, &set, &wanted, &key));
     };
-    let (value, pointer) = object.entries().remove(&key).ok_or_else(missing)?;
+
+    let Some((value, pointer)) = object.entries().remove(&key) else {
+        let message = format!("{wanted} has no key {key} with a text");
+        return Err(Failure::violated_at(object.place.clone(), message));
+    };
     if value != expected {
-        // Not the value: the address of a Redis may hold its password.
-        return Err(Failure::violated_at(
-            object.place_of(&pointer),
-            format!("{key} is not {expected:?}"),
-        )
-        .titled(&format!("{key} of the Secret {secret} has another value than expected")));
+        // The message leaves the value out: the address of a Redis may hold its password.
+        let message = format!("{key} is not {expected:?}");
+        return Err(Failure::violated_at(object.place_of(&pointer), message)
+            .titled(&format!("{key} of the Secret {secret} has another value than expected")));
     }
+
     world.data.address = Some(value);
     Ok(())
+}
+
+/// The failure for a Secret that is not in the manifests. `key` is the entry that the step wanted.
+fn missing_secret(world: &World, set: &ManifestSet, secret: &ObjectKey, key: &str) -> Failure {
+    // A Secret is usually kept outside the files. It is a mistake if it is in the wrong namespace,
+    // or if the applications do not use it.
+    let may_be_kept_outside = world.stage.is_stand_in(secret) || set.workloads().count() == 1;
+    let is_in_other_namespace = set.of_kind("Secret").any(|other| other.name() == secret.name);
+
+    // A team that writes this step says that its files hold the Secret. The built-in document does
+    // not.
+    if world.stage.case.is_built_in() && may_be_kept_outside && !is_in_other_namespace {
+        return Failure::unsupported(Capability::Field(key.to_owned()), supply(secret));
+    }
+
+    let place = Place::of_file(&world.stage.case.subject.system.manifests);
+    let message = format!(
+        "there is no secret {} in namespace {} of the manifests",
+        secret.name, secret.namespace
+    );
+    Failure::violated_at(place, message)
 }

@@ -1,9 +1,9 @@
-//! A command on this machine, with the addresses and the login of the deployment in its
-//! environment. It runs as a runbook's block does.
+//! Runs a shell command on this machine, with the addresses and the login of the deployment in its
+//! environment. It runs in the same way as a block of a runbook.
 
 use crate::{
     manifest::{
-        Place,
+        ManifestSet, Place,
         json::{list, text},
     },
     scenario::{
@@ -16,7 +16,7 @@ use crate::{
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -24,24 +24,26 @@ use std::{
     time::Duration,
 };
 
-const LIMIT: Duration = Duration::from_secs(300);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// A command that is ready to run, also more than once.
 #[derive(Clone)]
 pub(crate) struct LocalCommand {
     runbook: Runbook,
     block: Block,
-    /// As the step has it.
+    /// The script as it is written in the step, for messages.
     script: String,
     target: Arc<dyn Target>,
     folder: PathBuf,
     environment: BTreeMap<String, String>,
-    /// It relays the connections.
+    /// The client pod that relays the connections.
     client: Arc<Client>,
+    /// Set once the team's code has used the deployment.
     reached: Arc<AtomicBool>,
 }
 
-/// Opens a port for the master, and for each port of the Services in its namespace. The `prelude`
-/// runs before the script.
+/// Prepares a command. Opens a loopback port for the master, and for each port of the Services in
+/// its namespace. The `prelude` runs before the script.
 pub(in crate::scenario::steps) async fn local_command(
     world: &mut World,
     prelude: &str,
@@ -56,52 +58,28 @@ pub(in crate::scenario::steps) async fn local_command(
             reason,
         ));
     }
-    let (master, set, namespace) = (
-        ports::port_of_master(world).await?,
-        world.stage.set()?,
-        world.stage.redis()?.workload.namespace,
-    );
+
+    let master = ports::port_of_master(world).await?;
+    let set = world.stage.set()?;
+    let namespace = world.stage.redis()?.workload.namespace;
     let folder = world.stage.case.subject.config.root();
-    let known = [
-        ("REDIS_URL", master.url()),
-        ("REDIS_HOST", master.address.ip().to_string()),
-        ("REDIS_PORT", master.address.port().to_string()),
-        ("REDIS_USERNAME", master.login.username.unwrap_or_default()),
-        (
-            "REDIS_PASSWORD",
-            master.login.password.map(|password| password.expose().to_owned()).unwrap_or_default(),
-        ),
-        ("REPOSITORY_ROOT", folder.display().to_string()),
-    ];
-    let mut environment: BTreeMap<String, String> =
-        known.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-    for service in set.of_kind("Service").filter(|service| service.namespace() == namespace) {
-        for entry in list(&service.json, "/spec/ports")
-            .iter()
-            .filter(|entry| matches!(text(entry, "/protocol"), "" | "TCP"))
-        {
-            let Some(number) = entry["port"].as_u64() else { continue };
-            let address = ports::port_of(world, &set, service, number).await?;
-            for (name, value) in variables(service.name(), entry["name"].as_str(), address) {
-                environment.entry(name).or_insert(value);
-            }
-        }
-    }
+    let mut environment = base_environment(&master, &folder);
+    add_services(world, &set, &namespace, &mut environment).await?;
     world.grounds.has_commands = true;
-    let place = Place { line: 2, ..Place::of_file("bash") };
+
+    let scope = Scope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() };
+    let runbook = Runbook::within(std::env::temp_dir(), scope)
+        .map_err(|error| Failure::broken(error.to_string()))?;
+    let block = Block {
+        place: Place { line: 2, ..Place::of_file("bash") },
+        heading: String::new(),
+        id: None,
+        text: [prelude, script].concat(),
+        edits: Vec::new(),
+    };
     Ok(LocalCommand {
-        runbook: Runbook::within(
-            std::env::temp_dir(),
-            Scope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() },
-        )
-        .map_err(|error| Failure::broken(error.to_string()))?,
-        block: Block {
-            place,
-            heading: String::new(),
-            id: None,
-            text: [prelude, script].concat(),
-            edits: Vec::new(),
-        },
+        runbook,
+        block,
         script: script.to_owned(),
         target: world.stage.target_of_runbooks().await?,
         folder,
@@ -111,39 +89,88 @@ pub(in crate::scenario::steps) async fn local_command(
     })
 }
 
-/// What Kubernetes gives a pod for one port of a Service. No API server may have checked the names,
-/// and one with `=` would set any variable.
-fn variables(service: &str, port_name: Option<&str>, address: SocketAddr) -> Vec<(String, String)> {
+/// Returns the variables with the address and login of the master, and the root of the repository.
+fn base_environment(master: &ports::Master, root: &Path) -> BTreeMap<String, String> {
+    let password = master.login.password.as_ref().map(|password| password.expose().to_owned());
+    let variables = [
+        ("REDIS_URL", master.url()),
+        ("REDIS_HOST", master.address.ip().to_string()),
+        ("REDIS_PORT", master.address.port().to_string()),
+        ("REDIS_USERNAME", master.login.username.clone().unwrap_or_default()),
+        ("REDIS_PASSWORD", password.unwrap_or_default()),
+        ("REPOSITORY_ROOT", root.display().to_string()),
+    ];
+    variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+/// Opens a loopback port for each TCP port of the Services in the namespace, and adds its
+/// variables. A variable that is set already keeps its value.
+async fn add_services(
+    world: &mut World,
+    set: &ManifestSet,
+    namespace: &str,
+    environment: &mut BTreeMap<String, String>,
+) -> Step {
+    for service in set.of_kind("Service").filter(|service| service.namespace() == namespace) {
+        for entry in list(&service.json, "/spec/ports") {
+            if !matches!(text(entry, "/protocol"), "" | "TCP") {
+                continue;
+            }
+            let Some(port) = entry["port"].as_u64() else { continue };
+
+            let address = ports::port_of(world, set, service, port).await?;
+            for (name, value) in service_variables(service.name(), entry["name"].as_str(), address)
+            {
+                environment.entry(name).or_insert(value);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the variables that Kubernetes gives a pod for one port of a Service.
+fn service_variables(
+    service: &str,
+    port_name: Option<&str>,
+    address: SocketAddr,
+) -> Vec<(String, String)> {
     let port = address.port().to_string();
-    let mut all =
+    let mut values =
         vec![("HOST".to_owned(), address.ip().to_string()), ("PORT".to_owned(), port.clone())];
-    all.extend(port_name.map(|name| (format!("PORT_{name}"), port)));
-    let named = all.into_iter().map(|(end, value)| {
-        (format!("{service}_SERVICE_{end}").to_ascii_uppercase().replace(['-', '.'], "_"), value)
-    });
-    named
-        .filter(|(name, _)| {
-            name.bytes().all(|letter| letter.is_ascii_alphanumeric() || letter == b'_')
-        })
-        .collect()
+    if let Some(port_name) = port_name {
+        values.push((format!("PORT_{port_name}"), port));
+    }
+
+    let mut variables = Vec::new();
+    for (suffix, value) in values {
+        let name =
+            format!("{service}_SERVICE_{suffix}").to_ascii_uppercase().replace(['-', '.'], "_");
+        // Perhaps no API server has checked the names, and one with `=` would set any variable.
+        if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
+            variables.push((name, value));
+        }
+    }
+    variables
 }
 
 impl LocalCommand {
-    /// The exit code, the standard output and the standard error.
+    /// Runs the command. Returns its exit code, standard output and standard error.
     pub(in crate::scenario::steps) async fn run(&self) -> Step<(i32, String, String)> {
+        let target = Arc::clone(&self.target);
         let output = self
             .runbook
-            .run(&self.block, Arc::clone(&self.target), &self.folder, &self.environment, LIMIT)
-            .await;
-        let output =
-            output.map_err(|error| Failure::broken(format!("{:#}", anyhow::Error::from(error))))?;
+            .run(&self.block, target, &self.folder, &self.environment, COMMAND_TIMEOUT)
+            .await
+            .map_err(|error| Failure::broken(format!("{:#}", anyhow::Error::from(error))))?;
         self.reached.fetch_or(!output.calls.is_empty(), Ordering::Relaxed);
-        let broken = |why: String| Err(Failure::broken(format!("`{}` {why}", self.script)));
+
+        let broken = |reason: String| Err(Failure::broken(format!("`{}` {reason}", self.script)));
         if let Some(trouble) = output.trouble() {
             return broken(format!("could not be tested: {trouble}"));
         }
         match output.ended {
             Ended::Code(0) => Ok((0, output.stdout, output.stderr)),
+            // The shell's codes for "not executable" and "not found".
             Ended::Code(126 | 127) => broken(format!("cannot be run: {}", output.stderr.trim())),
             Ended::Code(_) if self.client.has_ended() => {
                 broken("failed, but the client pod that relays its connections has ended".into())
@@ -173,7 +200,8 @@ mod tests {
         #[case] port_name: &str,
         #[case] expected: &str,
     ) {
-        let all = variables(service, Some(port_name), SocketAddr::from(([127, 0, 0, 1], 7)));
+        let all =
+            service_variables(service, Some(port_name), SocketAddr::from(([127, 0, 0, 1], 7)));
         assert_eq!(
             all.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" "),
             expected

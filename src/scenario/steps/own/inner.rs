@@ -15,39 +15,42 @@ use crate::{
             with_fix,
         },
     },
-    verdicts::{Qualifier, finding::Finding},
+    verdicts::Qualifier,
 };
 use cucumber::gherkin::{self, Feature, GherkinEnv};
 use std::{collections::BTreeSet, sync::Arc};
 
+/// The advice for a text that is no step.
 pub(crate) const STEP_FORM: &str =
     "begin it with Given, When or Then, and give each step a line of its own";
 
-/// The steps in some lines of Gherkin, each with the text or table below it.
+/// Parses lines of Gherkin into steps, each with the doc string or table below it.
 ///
 /// # Errors
-/// The lines hold anything else.
+/// Fails if the lines hold anything but steps.
 pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
     let text = text.trim();
-    let has_keyword = ["Given ", "When ", "Then "].iter().any(|keyword| text.starts_with(keyword));
-    let feature =
-        Feature::parse(format!("Feature: own\nScenario: own\n{text}\n"), GherkinEnv::default())
-            .ok();
-    match feature
-        .as_ref()
-        .filter(|feature| has_keyword && feature.rules.is_empty())
-        .map(|feature| &feature.scenarios[..])
-    {
-        Some([only])
-            if only.examples.is_empty() && only.description.is_none() && !only.steps.is_empty() =>
-        {
-            Ok(only.steps.clone())
-        }
-        _ => Err(format!("{text:?} is no step; {STEP_FORM}")),
-    }
+    plain_steps(text).ok_or_else(|| format!("{text:?} is no step; {STEP_FORM}"))
 }
 
-/// A step of the team's own Cucumber, followed by the later ones.
+/// Parses the text as the body of a scenario. `None` unless it holds steps and nothing else.
+fn plain_steps(text: &str) -> Option<Vec<gherkin::Step>> {
+    let has_keyword = ["Given ", "When ", "Then "].iter().any(|keyword| text.starts_with(keyword));
+    let source = format!("Feature: own\nScenario: own\n{text}\n");
+    let feature = Feature::parse(source, GherkinEnv::default()).ok()?;
+    let [scenario] = &feature.scenarios[..] else { return None };
+
+    let has_other_content = !feature.rules.is_empty()
+        || !scenario.examples.is_empty()
+        || scenario.description.is_some();
+    if !has_keyword || has_other_content || scenario.steps.is_empty() {
+        return None;
+    }
+    Some(scenario.steps.clone())
+}
+
+/// Converts a step that the team's own Cucumber has parsed, and the later ones, to Gherkin steps.
+/// A `None` in `later` is a step that the team's code implements.
 pub(super) fn restore_steps(
     world: &World,
     step: ParsedStep,
@@ -57,7 +60,7 @@ pub(super) fn restore_steps(
     for parsed in [Some(step)].into_iter().chain(later) {
         let mut step = match parsed {
             Some(parsed) => restore_step(world, parsed)?,
-            // The copy of the running step in Rust stands for the team's code.
+            // The copy of the running Rust step stands for the team's code.
             None => world.stage.case.scenario.steps[world.step + 1].clone(),
         };
         step.position.line = steps.len() + 1;
@@ -66,22 +69,25 @@ pub(super) fn restore_steps(
     Ok(steps)
 }
 
-fn restore_step(
-    world: &World,
-    ParsedStep { line, doc_string, table }: ParsedStep,
-) -> Step<gherkin::Step> {
-    for text in [&line].into_iter().chain(&doc_string) {
-        world.evidence().redactor().learn_from_output(text.as_bytes());
-    }
-    for row in table.iter().flatten() {
-        world
-            .evidence()
-            .redactor()
-            .learn_from_output(format!("| {} |", row.join(" | ")).as_bytes());
-    }
+fn restore_step(world: &World, parsed: ParsedStep) -> Step<gherkin::Step> {
+    learn_secrets(world, &parsed);
+
+    let ParsedStep { line, doc_string, table } = parsed;
     let step = parse_steps(&line).map_err(Failure::broken)?.remove(0);
     let table = table.map(|rows| gherkin::Table { rows, span: step.span, position: step.position });
     Ok(gherkin::Step { docstring: doc_string, table, ..step })
+}
+
+/// Shows all text of the step to the redactor, so that it can hide the secrets in it.
+fn learn_secrets(world: &World, step: &ParsedStep) {
+    let redactor = world.evidence().redactor();
+    redactor.learn_from_output(step.line.as_bytes());
+    if let Some(doc_string) = &step.doc_string {
+        redactor.learn_from_output(doc_string.as_bytes());
+    }
+    for row in step.table.iter().flatten() {
+        redactor.learn_from_output(format!("| {} |", row.join(" | ")).as_bytes());
+    }
 }
 
 /// Runs the `due` steps. The `later` ones are in the scenario meanwhile, so that a step can prepare
@@ -91,65 +97,101 @@ pub(super) async fn run_steps(
     due: &[gherkin::Step],
     later: &[gherkin::Step],
 ) -> Step {
-    let own = definitions::of(&world.stage.case.subject.system.documents, Root::CURRENT)
+    let definitions = definitions::of(&world.stage.case.subject.system.documents, Root::CURRENT)
         .map_err(|error| Failure::broken(error.to_string()))?;
-    let steps = expand(due.iter().chain(later), &Arc::new("your code".into()), &own);
-    let steps = steps.map_err(|error| Failure::broken(error.to_string()))?;
-    let bind = |step: &gherkin::Step| {
-        bind_step(world, step, &own).map_err(|why| Failure::broken(why).within(&written(step)))
-    };
-    let is_due =
-        |step: &&gherkin::Step| due.iter().any(|written| written.position == step.position);
-    let bound: Vec<_> = steps.iter().take_while(is_due).map(bind).collect::<Step<_>>()?;
+    let steps = expand(due.iter().chain(later), &Arc::new("your code".into()), &definitions)
+        .map_err(|error| Failure::broken(error.to_string()))?;
+    let bound_steps = bind_due_steps(world, &steps, due, &definitions)?;
 
-    let (mut case, first) = (world.stage.case.clone(), world.step + 1);
-    Arc::make_mut(&mut case.scenario).steps.insert(first, steps.clone());
+    let first_index = world.step + 1;
+    let mut case = world.stage.case.clone();
+    Arc::make_mut(&mut case.scenario).steps.insert(first_index, steps.clone());
     if case.manner() != world.stage.case.manner() {
-        let text = due.iter().chain(later).map(written).collect::<Vec<_>>().join("\n");
-        let remedy = "tag the scenario @disruptive; a fixture can do it only on the targets local \
-                      and docker";
-        return Err(Failure::broken(format!(
-            "{text:?} disturbs everything on the cluster; {remedy}"
-        )));
+        return Err(disturbs_cluster(due, later));
     }
     world.stage.case = case;
+
     let mut result = Ok(());
-    for (step, bound) in steps.iter().zip(&bound) {
-        (world.step, world.inserted) = (world.step + 1, world.inserted + 1);
+    for (step, bound) in steps.iter().zip(&bound_steps) {
+        world.step += 1;
+        world.inserted += 1;
         if let Err(failure) = run_step(world, step, bound).await {
-            result = Err(failure.within(&written(step)));
+            result = Err(failure.within(&with_keyword(step)));
             break;
         }
     }
-    Arc::make_mut(&mut world.stage.case.scenario).steps.remove(world.step + 1..first + steps.len());
+
+    let not_run = world.step + 1..first_index + steps.len();
+    Arc::make_mut(&mut world.stage.case.scenario).steps.remove(not_run);
     result
 }
 
-fn bind_step(world: &World, step: &gherkin::Step, own: &[Definition]) -> Result<BoundStep, String> {
-    match BoundStep::of(step) {
-        _ if RustStep::of(step).is_some() => {
-            Err("this step is written in Rust; call its function".into())
+/// The failure for steps that would change how the scenario shares the cluster with others.
+fn disturbs_cluster(due: &[gherkin::Step], later: &[gherkin::Step]) -> Failure {
+    let text = due.iter().chain(later).map(with_keyword).collect::<Vec<_>>().join("\n");
+    let remedy = "tag the scenario @disruptive; a fixture can do it only on the targets local and \
+                  docker";
+    Failure::broken(format!("{text:?} disturbs everything on the cluster; {remedy}"))
+}
+
+/// Finds the function of each expanded step that comes from one of the `due` steps.
+fn bind_due_steps(
+    world: &World,
+    expanded: &[gherkin::Step],
+    due: &[gherkin::Step],
+    definitions: &[Definition],
+) -> Step<Vec<BoundStep>> {
+    let mut bound_steps = Vec::new();
+    for step in expanded {
+        // An expanded step has the position of the step that it replaces.
+        let is_due = due.iter().any(|original| original.position == step.position);
+        if !is_due {
+            break;
         }
-        Ok(Some(function)) => inspect(step).map(|_| function),
+        let bound = bind_step(world, step, definitions)
+            .map_err(|reason| Failure::broken(reason).within(&with_keyword(step)))?;
+        bound_steps.push(bound);
+    }
+    Ok(bound_steps)
+}
+
+fn bind_step(
+    world: &World,
+    step: &gherkin::Step,
+    definitions: &[Definition],
+) -> Result<BoundStep, String> {
+    if RustStep::of(step).is_some() {
+        return Err("this step is written in Rust; call its function".into());
+    }
+    match BoundStep::of(step) {
+        Ok(Some(bound)) => {
+            inspect(step)?;
+            Ok(bound)
+        }
         Ok(None) => Err(format!(
             "this step is undefined; did you mean `{}`?",
-            nearest(step, world.stage.built_ins(), own)
+            nearest(step, world.stage.built_ins(), definitions)
         )),
         Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
     }
 }
 
-/// A check whose premise did not occur fails at once: a plain test has no later moment at which to
-/// say so.
+/// Runs one step. A check whose premise did not occur fails at once, because a plain test has no
+/// later moment at which to report that.
 async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> Step {
-    world.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
+    world.evidence().timeline("inner-step", serde_json::json!({ "text": with_keyword(step) }));
     world.stage.assumed.begin_step();
-    let unmet = world.grounds.unmet.len();
+    let unmet_before = world.grounds.unmet.len();
+
     if let Err(failure) = bound.call(world).await {
         return Err(with_fix(world, bound, failure).await);
     }
+
     assumed::hold_pass(&world.stage)?;
-    world.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
+    match world.grounds.unmet.get(unmet_before) {
+        Some(premise) => Err(Failure::skipped(premise.reason())),
+        None => Ok(()),
+    }
 }
 
 /// Fails if the checks hold only in part. Cucumber could only show that as passed.
@@ -162,30 +204,34 @@ pub(super) fn require_complete(world: &World) -> Step {
     Ok(())
 }
 
-/// What a report would print beside the tick, without the lines that an earlier call gave.
+/// Returns the notes and warnings that a report would print for a passed scenario, without those
+/// that an earlier call returned.
 pub(super) fn new_notes(world: &mut World) -> Vec<String> {
-    // Without a tick, the step itself has failed.
-    let qualifiers = assumed::hold_pass(&world.stage).unwrap_or_default();
-    let notes = qualifiers.into_iter().map(|qualifier| match qualifier {
-        Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
-        change => format!("holds, {}", change.summary()),
-    });
-    let explained = |warning: Finding| {
-        Refusal::explained(&format!("warning: {}", warning.text), &[warning], false).text
-    };
-    let warnings = recommendations::warnings(world).into_iter().map(explained);
-    let mut all: Vec<String> =
-        notes.chain(warnings).map(|note| world.evidence().redactor().text(&note)).collect();
+    let mut notes = Vec::new();
+    // If this fails, the step itself has failed.
+    for qualifier in assumed::hold_pass(&world.stage).unwrap_or_default() {
+        notes.push(match qualifier {
+            Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
+            other => format!("holds, {}", other.summary()),
+        });
+    }
+    for warning in recommendations::warnings(world) {
+        let message = format!("warning: {}", warning.text);
+        notes.push(Refusal::explained(&message, &[warning], false).text);
+    }
+
+    let mut redacted: Vec<String> =
+        notes.iter().map(|note| world.evidence().redactor().text(note)).collect();
     let ShownNotes(shown) = world.state.get_mut();
-    all.retain(|note| shown.insert(note.clone()));
-    all
+    redacted.retain(|note| shown.insert(note.clone()));
+    redacted
 }
 
-/// The notes that the team's code has got.
+/// The notes that the team's code has received.
 #[derive(Default)]
 struct ShownNotes(BTreeSet<String>);
 
-fn written(step: &gherkin::Step) -> String {
+fn with_keyword(step: &gherkin::Step) -> String {
     format!("{} {}", step.keyword.trim(), step.value)
 }
 

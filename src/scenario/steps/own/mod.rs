@@ -1,5 +1,8 @@
 //! Runs a team's own code in a scenario: its steps in Rust, and its commands on this machine. Both
 //! reach the deployment on loopback.
+//!
+//! The function of a Rust step runs on a worker thread. It sends requests to the scenario: to run
+//! built-in steps, or to open a port. This file answers them until the function returns.
 
 pub(super) mod command;
 mod inner;
@@ -11,7 +14,7 @@ use crate::{
     base::wait::at_most,
     plan::spec::{Line, Property},
     scenario::{
-        protocol::{Ask, Hidden, Refusal, Reply, answer},
+        protocol::{Ask, Hidden, ParsedStep, Question, Refusal, Reply, answer},
         steps::{Failure, Step, World, stage::Stage},
     },
     verdicts::step_and_message,
@@ -22,17 +25,18 @@ use futures::future::LocalBoxFuture;
 pub(crate) use gherkin::StepType as Keyword;
 pub(crate) use inner::{STEP_FORM, parse_steps};
 pub(crate) use register::{Function, Invocation, RustStep, mistakes, register, rust_steps};
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::sync::oneshot;
 use worker::Worker;
 pub(crate) use worker::record_panic;
 
-/// The function of every step in Rust.
-pub(super) fn call_rust_step(
-    world: &mut World,
-    Context { step, .. }: Context,
-) -> LocalBoxFuture<'_, Step> {
-    Box::pin(async move { call(world, &step).await })
+/// The step function that every Rust step shares. It looks up the team's function and calls it.
+pub(super) fn call_rust_step(world: &mut World, context: Context) -> LocalBoxFuture<'_, Step> {
+    let step = context.step;
+    Box::pin(async move { run_rust_step(world, &step).await })
 }
 
 impl Stage {
@@ -47,133 +51,172 @@ impl Stage {
 }
 
 impl World {
-    /// Fails if a task has panicked since the last step in Rust.
+    /// Fails if a task has panicked since the last Rust step.
     pub(crate) fn check_own_tasks(&mut self) -> Step {
-        let Some(failure) =
-            self.state.get_mut::<Option<Worker>>().as_mut().and_then(Worker::take_panic)
-        else {
+        let worker = self.state.get_mut::<Option<Worker>>();
+        let Some(panic) = worker.as_mut().and_then(Worker::take_panic) else {
             return Ok(());
         };
-        Err(self.explained(
-            failure
-                .within("a task of a step in Rust panicked")
-                .undecided_if(ports::broken_port(self)),
-        ))
+        let failure = panic
+            .within("a task of a step in Rust panicked")
+            .undecided_if(ports::broken_port(self));
+        Err(self.explained(failure))
     }
 
-    /// Whether the team's code has run steps, which the steps before them could not see coming.
+    /// Whether the team's code has run steps, which the steps before them could not prepare for.
     pub(in crate::scenario::steps) fn has_inserted_steps(&self) -> bool {
         self.inserted > 0
     }
 }
 
-async fn call(world: &mut World, step: &gherkin::Step) -> Step {
+async fn run_rust_step(world: &mut World, step: &gherkin::Step) -> Step {
     if world.stage.reads_only_files {
         return Err(Failure::broken("Redis did not start"));
     }
-    let own = RustStep::of(step).ok_or_else(|| Failure::broken("the step has no function"))?;
+    let rust_step =
+        RustStep::of(step).ok_or_else(|| Failure::broken("the step has no function"))?;
     let lines = world.stage.case.scenario.lines(world.step);
     world.grounds.reached.get_or_insert_default();
     ports::point_ports(world).await?;
-    let mut worker =
-        world.state.get_mut::<Option<Worker>>().take().map_or_else(Worker::start, Ok)?;
-    let done = worker.call(own, step);
-    // A request looks at the next step. Behind those of the function, that must not be a check of
-    // the feature.
-    Arc::make_mut(&mut world.stage.case.scenario)
-        .steps
-        .insert(world.step + 1, vec![step.clone()].into());
-    let result = Box::pin(serve(world, &mut worker, own, done)).await;
+
+    let mut worker = match world.state.get_mut::<Option<Worker>>().take() {
+        Some(worker) => worker,
+        None => Worker::start()?,
+    };
+    let returned = worker.call(rust_step, step);
+
+    // A step that sends a request reads the next step to find its check. After the steps that the
+    // function runs, that must not be a check of the feature, so a copy of this step goes between.
+    let copy = vec![step.clone()].into();
+    Arc::make_mut(&mut world.stage.case.scenario).steps.insert(world.step + 1, copy);
+    let result = Box::pin(serve(world, &mut worker, rust_step, returned)).await;
     Arc::make_mut(&mut world.stage.case.scenario).steps.remove(world.step + 1..world.step + 2);
     *world.state.get_mut::<Option<Worker>>() = Some(worker);
-    // Reports name the line of a step only if it is in a definition or gives no verdict.
-    result.map_err(|failure| match &lines[..] {
+
+    result.map_err(|failure| with_line(failure, &lines))
+}
+
+/// Puts the line of the step before a violation. Reports name that line themselves only if the step
+/// is in a definition or gives no verdict.
+fn with_line(failure: Failure, lines: &[Line]) -> Failure {
+    match lines {
         [Line { place, .. }] if failure.is_violation() => {
             failure.within(&format!("{}:{}", place.file.display(), place.line))
         }
         _ => failure,
-    })
+    }
 }
 
-/// Replies to the function until it returns. The first ask that fails decides the step, whatever
-/// the function makes of it.
+/// Answers the requests of the function until it returns. The first request that fails decides the
+/// step, however the function handles that.
 async fn serve(
     world: &mut World,
     worker: &mut Worker,
-    own: &RustStep,
-    mut done: oneshot::Receiver<Step>,
+    rust_step: &RustStep,
+    mut returned: oneshot::Receiver<Step>,
 ) -> Step {
-    let (began, timeout, mut first_failure) =
-        (Instant::now(), register::timeout(), None::<Failure>);
+    let started = Instant::now();
+    let timeout = register::timeout();
+    let mut first_failure: Option<Failure> = None;
+
     let result = loop {
-        let next = async {
-            tokio::select! {
-                biased;
-                result = &mut done => Err(result),
-                Some(question) = worker.questions.recv() => Ok(question),
-                never = ports::follow_master(world) => match never {},
-            }
-        };
-        let (ask, asker) = match at_most(
-            timeout.saturating_sub(began.elapsed()),
-            "the function of the step",
-            next,
-        )
-        .await
-        {
-            Some(Ok(question)) => question,
-            Some(Err(result)) => {
-                break result.unwrap_or_else(|_| {
-                    Err(Failure::broken("the thread for steps in Rust has ended"))
-                });
-            }
-            None => {
-                let remedy = "if it needs longer, raise Steps::timeout";
-                break Err(Failure::broken(format!(
-                    "the step of {} has not returned within {timeout:?}; {remedy}",
-                    own.location
-                )));
-            }
-        };
-        let replied = Box::pin(reply_to(world, ask)).await;
-        first_failure = first_failure.or_else(|| replied.as_ref().err().cloned());
-        answer(asker, replied.map_err(|failure| refusal(world, failure)));
+        let time_left = timeout.saturating_sub(started.elapsed());
+        let event = next_event(world, worker, &mut returned);
+        let (request, reply_sender) =
+            match at_most(time_left, "the function of the step", event).await {
+                Some(WorkerEvent::Asked(question)) => question,
+                Some(WorkerEvent::Returned(result)) => break result,
+                None => break Err(timed_out(rust_step, timeout)),
+            };
+
+        let reply = Box::pin(reply_to(world, request)).await;
+        if first_failure.is_none() {
+            first_failure = reply.as_ref().err().cloned();
+        }
+        answer(reply_sender, reply.map_err(|failure| refusal(world, failure)));
     };
-    let result = worker.take_panic().map_or(result, Err);
-    first_failure.map_or_else(
-        || result.map_err(|failure| failure.undecided_if(ports::broken_port(world))),
-        Err,
-    )
+
+    let result = match worker.take_panic() {
+        Some(panic) => Err(panic),
+        None => result,
+    };
+    match first_failure {
+        Some(failure) => Err(failure),
+        None => result.map_err(|failure| failure.undecided_if(ports::broken_port(world))),
+    }
 }
 
-async fn reply_to(world: &mut World, ask: Ask) -> Step<Reply> {
-    Ok(match ask {
+/// An action of the function of a Rust step.
+enum WorkerEvent {
+    Asked(Question),
+    Returned(Step),
+}
+
+/// Waits until the function sends a request or returns. The ports follow the master meanwhile.
+async fn next_event(
+    world: &World,
+    worker: &mut Worker,
+    returned: &mut oneshot::Receiver<Step>,
+) -> WorkerEvent {
+    let thread_ended = |_| Err(Failure::broken("the thread for steps in Rust has ended"));
+    tokio::select! {
+        biased;
+        result = returned => WorkerEvent::Returned(result.unwrap_or_else(thread_ended)),
+        Some(question) = worker.questions.recv() => WorkerEvent::Asked(question),
+        never = ports::follow_master(world) => match never {},
+    }
+}
+
+fn timed_out(rust_step: &RustStep, timeout: Duration) -> Failure {
+    let remedy = "if it needs longer, raise Steps::timeout";
+    Failure::broken(format!(
+        "the step of {} has not returned within {timeout:?}; {remedy}",
+        rust_step.location
+    ))
+}
+
+async fn reply_to(world: &mut World, request: Ask) -> Step<Reply> {
+    match request {
         Ask::Steps(text) => {
             world.evidence().redactor().learn_from_output(text.as_bytes());
-            reply_to_steps(world, &parse_steps(&text).map_err(Failure::broken)?, &[]).await?
+            let steps = parse_steps(&text).map_err(Failure::broken)?;
+            reply_to_steps(world, &steps, &[]).await
         }
-        Ask::StepBefore { step, later } => {
-            let is_last_built_in = later.iter().all(Option::is_none);
-            let steps = inner::restore_steps(world, step, later)?;
-            let reply = reply_to_steps(world, &steps[..1], &steps[1..]).await?;
-            if steps[0].ty == Keyword::Then || is_last_built_in {
-                inner::require_complete(world)?;
-            }
-            reply
-        }
-        Ask::Earlier => {
-            let unmet =
-                world.grounds.unmet.first().map(|premise| Failure::skipped(premise.reason()));
-            world.stage.limit_hit().await.or(unmet).map_or(Ok(()), Err)?;
-            Reply::Done(inner::new_notes(world))
-        }
+        Ask::StepBefore { step, later } => reply_to_parsed_step(world, step, later).await,
+        Ask::Earlier => reply_for_earlier_steps(world).await,
         Ask::Answers => {
             world.grounds.has_asked = true;
-            Reply::Answers(super::last_answers(world)?)
+            Ok(Reply::Answers(super::last_answers(world)?))
         }
-        Ask::Service(name) => Reply::Address(ports::port_of_service(world, &name).await?),
-        Ask::Master => Reply::Url(Hidden(ports::port_of_master(world).await?.url())),
-    })
+        Ask::Service(name) => Ok(Reply::Address(ports::port_of_service(world, &name).await?)),
+        Ask::Master => Ok(Reply::Url(Hidden(ports::port_of_master(world).await?.url()))),
+    }
+}
+
+/// Runs one step for the team's own Cucumber. A `None` in `later` is a step of the team.
+async fn reply_to_parsed_step(
+    world: &mut World,
+    step: ParsedStep,
+    later: Vec<Option<ParsedStep>>,
+) -> Step<Reply> {
+    let is_last_built_in = later.iter().all(Option::is_none);
+    let steps = inner::restore_steps(world, step, later)?;
+    let reply = reply_to_steps(world, &steps[..1], &steps[1..]).await?;
+    if steps[0].ty == Keyword::Then || is_last_built_in {
+        inner::require_complete(world)?;
+    }
+    Ok(reply)
+}
+
+/// Replies for the steps before the team's code, as if that code had run them.
+async fn reply_for_earlier_steps(world: &mut World) -> Step<Reply> {
+    if let Some(failure) = world.stage.limit_hit().await {
+        return Err(failure);
+    }
+    if let Some(premise) = world.grounds.unmet.first() {
+        return Err(Failure::skipped(premise.reason()));
+    }
+    Ok(Reply::Done(inner::new_notes(world)))
 }
 
 async fn reply_to_steps(
@@ -182,30 +225,33 @@ async fn reply_to_steps(
     later: &[gherkin::Step],
 ) -> Step<Reply> {
     world.grounds.has_asked = true;
-    let result = inner::run_steps(world, steps, later).await;
-    let result = result.and(ports::point_ports(world).await);
-    world.stage.limit_hit().await.map_or(result, Err)?;
+    let steps_result = inner::run_steps(world, steps, later).await;
+    let ports_result = ports::point_ports(world).await;
+
+    if let Some(failure) = world.stage.limit_hit().await {
+        return Err(failure);
+    }
+    steps_result?;
+    ports_result?;
     Ok(Reply::Done(inner::new_notes(world)))
 }
 
+/// Converts a failure to the error that the team's code receives, with its fix and without secrets.
 fn refusal(world: &World, failure: Failure) -> Refusal {
     let failure = world.explained(failure);
     let outcome = failure.clone().at(String::new());
-    let mut refusal = Refusal::explained(
-        step_and_message(&outcome).1,
-        failure.findings(),
-        failure.is_violation(),
-    );
-    refusal.text.extend(
-        failure
-            .fix()
-            .filter(|_| failure.findings().is_empty())
-            .map(|fix| format!("\n  fix: {}", fix.text)),
-    );
+    let (_, message) = step_and_message(&outcome);
+    let mut refusal = Refusal::explained(message, failure.findings(), failure.is_violation());
+
+    if failure.findings().is_empty()
+        && let Some(fix) = failure.fix()
+    {
+        refusal.text.push_str(&format!("\n  fix: {}", fix.text));
+    }
     Refusal { text: world.evidence().redactor().text(&refusal.text), ..refusal }
 }
 
-/// Drops the state of the steps in Rust, and then closes the ports.
+/// Drops the state of the Rust steps, and then closes the ports.
 pub(in crate::scenario::steps) async fn end_own_code(world: &mut World) {
     if let Some(worker) = world.state.get_mut::<Option<Worker>>().take() {
         worker.end().await;

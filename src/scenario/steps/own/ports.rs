@@ -1,9 +1,12 @@
-//! Ports on loopback that lead to a Service or to the current master, through a client pod. They
-//! stay the same for the whole scenario.
+//! Opens ports on loopback that lead to a Service or to the current master.
+//!
+//! The team's code runs on this machine and cannot reach pods, so a client pod relays each
+//! connection. A port stays the same for the whole scenario, and its route changes after a
+//! failover.
 
 use crate::{
     base::wait::{pause, watched},
-    manifest::{ManifestSet, Object},
+    manifest::{ManifestSet, Object, Workload},
     report::evidence::Evidence,
     scenario::steps::{
         Failure, Step, World,
@@ -31,32 +34,42 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     sync::{broadcast, watch},
     task::JoinSet,
 };
 
 /// The key of the master's port. No Service has it.
-const MASTER: &str = "the master";
-/// The time between two polls for the master.
-const EVERY: Duration = Duration::from_millis(100);
+const MASTER_KEY: &str = "the master";
+/// The pause between two polls for the master, and after a failed `accept`.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How many former masters a connection may have left to read.
+const DEPOSED_CAPACITY: usize = 64;
 
+/// The open ports of a scenario. Dropping it closes them.
 #[derive(Default)]
-struct Ports {
-    all: BTreeMap<String, Port>,
+struct LoopbackPorts {
+    /// By the endpoint of the Service, or by [`MASTER_KEY`].
+    by_key: BTreeMap<String, LoopbackPort>,
     listeners: JoinSet<()>,
 }
 
-struct Port {
+struct LoopbackPort {
     address: SocketAddr,
-    /// Of its client pod.
+    /// The namespace of its client pod.
     namespace: String,
-    way: watch::Sender<Way>,
+    route: watch::Sender<RelayRoute>,
+}
+
+impl LoopbackPort {
+    fn has_lost_client(&self) -> bool {
+        self.route.borrow().client.has_ended()
+    }
 }
 
 /// Where the next connection goes.
 #[derive(Clone)]
-struct Way {
+struct RelayRoute {
     client: Arc<Client>,
     endpoint: Endpoint,
     /// The pod of the master when it was last seen.
@@ -65,7 +78,19 @@ struct Way {
     deposed: broadcast::Sender<SocketAddr>,
 }
 
-/// The master's port with its login.
+impl RelayRoute {
+    /// Sends new connections to `endpoint`. If the master has changed, closes the connections to
+    /// the former one.
+    fn redirect(&mut self, endpoint: Endpoint, master: Option<SocketAddr>) {
+        self.endpoint = endpoint;
+        let Some(former) = std::mem::replace(&mut self.master, master) else { return };
+        if Some(former) != master && self.deposed.send(former).is_err() {
+            tracing::debug!("the former master has no connection");
+        }
+    }
+}
+
+/// The master's loopback port with its login.
 pub(super) struct Master {
     pub(super) address: SocketAddr,
     pub(super) login: Endpoint,
@@ -73,58 +98,73 @@ pub(super) struct Master {
 
 impl Master {
     pub(super) fn url(&self) -> String {
-        // `redis-cli` takes an empty user for a name.
-        let user = encoded(self.login.username.as_deref().unwrap_or("default"));
-        let login = self
-            .login
-            .password
-            .as_ref()
-            .map(|password| format!("{user}:{}@", encoded(password.expose())));
-        format!("redis://{}{}/{}", login.unwrap_or_default(), self.address, self.login.db)
+        // `redis-cli` treats an empty user as a user name.
+        let user = percent_encoded(self.login.username.as_deref().unwrap_or("default"));
+        let credentials = match &self.login.password {
+            Some(password) => format!("{user}:{}@", percent_encoded(password.expose())),
+            None => String::new(),
+        };
+        format!("redis://{credentials}{}/{}", self.address, self.login.db)
     }
 }
 
-fn encoded(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    text.bytes()
-        .map(
-            |byte| {
-                if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-            },
-        )
-        .collect()
+fn percent_encoded(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    encoded
 }
 
+/// Returns the loopback address for the Service of this name. Fails if a workload behind it may not
+/// start.
 pub(super) async fn port_of_service(world: &mut World, name: &str) -> Step<SocketAddr> {
     let set = world.stage.set()?;
     let (service, port) = names::service(&set, name)?;
     for workload in set.workloads() {
-        if workload.lasts() && services(&set, &workload).any(|other| other.key() == service.key()) {
+        if workload.lasts() && selects(&set, service, &workload) {
             world.stage.may_start(&workload.object.key())?;
         }
     }
     port_of(world, &set, service, port).await
 }
 
+/// Returns the loopback address for this port of the Service.
 pub(super) async fn port_of(
     world: &mut World,
     set: &ManifestSet,
     service: &Object,
     port: u64,
 ) -> Step<SocketAddr> {
-    let key = service.key();
-    // The name of a headless Service leads straight to the pods.
-    let behind =
-        set.workloads().find(|workload| services(set, workload).any(|other| other.key() == key));
-    let behind = behind.filter(|_| service.json["spec"]["clusterIP"] == "None");
-    let port = behind
-        .and_then(|workload| targets(&[service], &workload, port).first().copied())
-        .unwrap_or(port);
+    let port = port_to_connect(set, service, port);
     let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
+
+    let key = service.key();
     let endpoint = Endpoint::new(format!("{}.{}.svc.cluster.local", key.name, key.namespace), port);
     listen(world, endpoint.to_string(), key.namespace, endpoint).await
 }
 
+/// The name of a headless Service leads straight to the pods, so its clients use the target port.
+fn port_to_connect(set: &ManifestSet, service: &Object, port: u64) -> u64 {
+    let is_headless = service.json["spec"]["clusterIP"] == "None";
+    if !is_headless {
+        return port;
+    }
+    let Some(workload) = set.workloads().find(|workload| selects(set, service, workload)) else {
+        return port;
+    };
+    targets(&[service], &workload, port).first().copied().unwrap_or(port)
+}
+
+fn selects(set: &ManifestSet, service: &Object, workload: &Workload<'_>) -> bool {
+    services(set, workload).any(|other| other.key() == service.key())
+}
+
+/// Returns the loopback address that leads to the current master, with its login.
 pub(super) async fn port_of_master(world: &mut World) -> Step<Master> {
     if world.run().await?.observation.borrow().topology == Topology::Cluster {
         let remedy =
@@ -133,65 +173,80 @@ pub(super) async fn port_of_master(world: &mut World) -> Step<Master> {
             "a Redis Cluster redirects clients to pods that this machine cannot reach; {remedy}"
         )));
     }
+
     let master = world.first_master().await?;
     if let Some(password) = &master.endpoint.password {
         world.evidence().secret(password.expose());
-        world.evidence().secret(&encoded(password.expose()));
+        world.evidence().secret(&percent_encoded(password.expose()));
     }
-    let address =
-        listen(world, MASTER.into(), master.container.namespace, master.endpoint.clone()).await?;
+
+    let namespace = master.container.namespace;
+    let address = listen(world, MASTER_KEY.into(), namespace, master.endpoint.clone()).await?;
     point_ports(world).await?;
     Ok(Master { address, login: master.endpoint })
 }
 
+/// Returns the address of the port with this key, and opens it on first use. A client pod in
+/// `namespace` relays its connections to `endpoint`.
 async fn listen(
     world: &mut World,
     key: String,
     namespace: String,
     endpoint: Endpoint,
 ) -> Step<SocketAddr> {
-    if let Some(known) = world.state.get::<Ports>().all.get(&key) {
-        return Ok(known.address);
+    if let Some(port) = world.state.get::<LoopbackPorts>().by_key.get(&key) {
+        return Ok(port.address);
     }
+
     let client = client_in(world, &namespace).await?;
-    let broken = |error: std::io::Error| {
+    let cannot_open = |error: std::io::Error| {
         Failure::broken(format!("no port on loopback can be opened: {error}"))
     };
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(broken)?;
-    let address = listener.local_addr().map_err(broken)?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(cannot_open)?;
+    let address = listener.local_addr().map_err(cannot_open)?;
     world.evidence().timeline("port", json!({ "address": address, "to": key }));
-    let (way, ways) =
-        watch::channel(Way { client, endpoint, master: None, deposed: broadcast::Sender::new(64) });
-    let accepting = accept(
-        listener,
-        ways,
-        Arc::clone(world.grounds.reached.get_or_insert_default()),
-        world.evidence().clone(),
-    );
-    let ports = world.state.get_mut::<Ports>();
+
+    let deposed = broadcast::Sender::new(DEPOSED_CAPACITY);
+    let (route, route_receiver) =
+        watch::channel(RelayRoute { client, endpoint, master: None, deposed });
+    let reached = Arc::clone(world.grounds.reached.get_or_insert_default());
+    let accepting = accept(listener, route_receiver, reached, world.evidence().clone());
+
+    let ports = world.state.get_mut::<LoopbackPorts>();
     ports.listeners.spawn(accepting);
-    ports.all.insert(key, Port { address, namespace, way });
+    ports.by_key.insert(key, LoopbackPort { address, namespace, route });
     Ok(address)
 }
 
-/// Follows what steps have changed: another master, or a client pod that has ended.
+/// Updates the routes after steps have run: there may be another master, or a client pod may have
+/// ended.
 pub(super) async fn point_ports(world: &mut World) -> Step {
-    let ended =
-        world.state.get::<Ports>().all.values().filter(|port| port.way.borrow().client.has_ended());
-    for (namespace, way) in
-        ended.map(|port| (port.namespace.clone(), port.way.clone())).collect::<Vec<_>>()
-    {
-        let client = client_in(world, &namespace).await?;
-        way.send_modify(|way| way.client = client);
-    }
-    let Some(way) = world.state.get::<Ports>().all.get(MASTER).map(|port| port.way.clone()) else {
+    replace_ended_clients(world).await?;
+
+    let Some(port) = world.state.get::<LoopbackPorts>().by_key.get(MASTER_KEY) else {
         return Ok(());
     };
+    let route = port.route.clone();
     let run = world.run().await?;
-    point(&run, &way).await
+    route_to_master(&run, &route).await
 }
 
-/// The same after a poll. A command that is sent again must find the master that there is then.
+async fn replace_ended_clients(world: &mut World) -> Step {
+    let ports = world.state.get::<LoopbackPorts>().by_key.values();
+    let without_client: Vec<_> = ports
+        .filter(|port| port.has_lost_client())
+        .map(|port| (port.namespace.clone(), port.route.clone()))
+        .collect();
+
+    for (namespace, route) in without_client {
+        let client = client_in(world, &namespace).await?;
+        route.send_modify(|route| route.client = client);
+    }
+    Ok(())
+}
+
+/// Polls Redis, and then updates the routes. A command that is sent again must reach the master of
+/// that moment.
 pub(in crate::scenario::steps) async fn point_ports_again(world: &mut World) -> Step {
     let run = world.run().await?;
     run.poll().await?;
@@ -205,33 +260,38 @@ pub(super) async fn follow_master(world: &World) -> Infallible {
     let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else {
         return std::future::pending().await;
     };
-    let poll = async || -> Step {
-        run.poll().await?;
-        match world.state.get::<Ports>().all.get(MASTER) {
-            Some(port) => point(run, &port.way).await,
-            None => Ok(()),
-        }
-    };
     loop {
-        watched(drop, pause(EVERY)).await;
-        if let Err(failure) = poll().await {
+        watched(drop, pause(POLL_INTERVAL)).await;
+        if let Err(failure) = poll_master(world, run).await {
             world.evidence().timeline("port", json!({ "error": failure.to_string() }));
         }
     }
 }
 
-/// Why connections may have failed although the deployment was right.
+/// Polls Redis, and updates the route of the master's port if that is open.
+async fn poll_master(world: &World, run: &Run) -> Step {
+    run.poll().await?;
+    match world.state.get::<LoopbackPorts>().by_key.get(MASTER_KEY) {
+        Some(port) => route_to_master(run, &port.route).await,
+        None => Ok(()),
+    }
+}
+
+/// Returns why connections may have failed although the deployment was right. `None` if all client
+/// pods still run.
 pub(super) fn broken_port(world: &World) -> Option<String> {
-    let has_ended =
-        world.state.get::<Ports>().all.values().any(|port| port.way.borrow().client.has_ended());
-    has_ended.then(|| "the client pod that relays the connections has ended".to_owned())
+    let ports = world.state.get::<LoopbackPorts>();
+    let has_lost_client = ports.by_key.values().any(LoopbackPort::has_lost_client);
+    has_lost_client.then(|| "the client pod that relays the connections has ended".to_owned())
 }
 
 pub(super) fn close_ports(world: &mut World) {
-    *world.state.get_mut::<Ports>() = Ports::default();
+    *world.state.get_mut::<LoopbackPorts>() = LoopbackPorts::default();
 }
 
-async fn point(run: &Run, way: &watch::Sender<Way>) -> Step {
+/// Routes to the current master: through the Sentinels, through the Service of a single Redis, or
+/// else straight to the pod.
+async fn route_to_master(run: &Run, route: &watch::Sender<RelayRoute>) -> Step {
     let pod = run.deployment.endpoint(&run.master())?;
     let master = pod.host.parse().ok().map(|ip| SocketAddr::new(ip, pod.port));
     let endpoint = match through_sentinels(run, &pod) {
@@ -239,34 +299,37 @@ async fn point(run: &Run, way: &watch::Sender<Way>) -> Step {
         None if run.expected_pods(false) == 1 => run.service().await?.unwrap_or(pod),
         None => pod,
     };
-    way.send_modify(|way| {
-        way.endpoint = endpoint;
-        if let Some(former) =
-            std::mem::replace(&mut way.master, master).filter(|former| Some(*former) != master)
-            && way.deposed.send(former).is_err()
-        {
-            tracing::debug!("the former master has no connection");
-        }
-    });
+    route.send_modify(|route| route.redirect(endpoint, master));
     Ok(())
 }
 
-/// The client pod then asks for the master at each connection, also while a step runs.
+/// Returns an endpoint with which the client pod asks the Sentinels for the master at each
+/// connection, also while a step runs. `None` unless there is one master, and a Sentinel for it
+/// that no fault holds.
 fn through_sentinels(run: &Run, login: &Endpoint) -> Option<Endpoint> {
-    let (before, now) = (run.observation.borrow().before.view.clone(), run.view());
-    let first = before.master(None).filter(|_| run.shard_masters().len() == 1)?;
-    let (_, monitor) = before.monitors().find(|(_, monitor)| monitor.names(first))?;
-    let free = now.sentinels().filter(|(member, _)| !run.is_held(member));
-    let sentinels: Vec<Endpoint> =
-        free.filter_map(|(member, _)| run.deployment.endpoint(member).ok()).collect();
+    let view_before = run.observation.borrow().before.view.clone();
+    let view_now = run.view();
+    let first_master = view_before.master(None)?;
+    if run.shard_masters().len() != 1 {
+        return None;
+    }
+    let (_, monitor) = view_before.monitors().find(|(_, monitor)| monitor.names(first_master))?;
+
+    let sentinels: Vec<Endpoint> = view_now
+        .sentinels()
+        .filter(|(member, _)| !run.is_held(member))
+        .filter_map(|(member, _)| run.deployment.endpoint(member).ok())
+        .collect();
     let addresses =
         sentinels.iter().map(|sentinel| (sentinel.host.clone(), sentinel.port)).collect();
     Some(login.via_sentinels(&monitor.name, sentinels.first()?, addresses))
 }
 
+/// Accepts connections until the task is dropped, and relays each along the current route. Sets
+/// `reached` at the first one.
 async fn accept(
     listener: TcpListener,
-    ways: watch::Receiver<Way>,
+    route: watch::Receiver<RelayRoute>,
     reached: Arc<AtomicBool>,
     evidence: Evidence,
 ) {
@@ -276,22 +339,26 @@ async fn accept(
             Ok((socket, _)) => socket,
             Err(error) => {
                 evidence.timeline("port", json!({ "error": error.to_string() }));
-                pause(EVERY).await;
+                pause(POLL_INTERVAL).await;
                 continue;
             }
         };
         reached.store(true, Ordering::Relaxed);
+
+        // Frees the tasks of closed connections.
         while connections.try_join_next().is_some() {}
-        let (Way { client, endpoint, deposed, .. }, evidence) =
-            (ways.borrow().clone(), evidence.clone());
-        connections.spawn(async move {
-            if let Err(error) = socket.set_nodelay(true) {
-                tracing::debug!(%error, "replies may be delayed");
-            }
-            if let Err(error) = client.relay(socket, &endpoint, deposed.subscribe()).await {
-                evidence.timeline("port", json!({ "error": error.to_string() }));
-            }
-        });
+        let current_route = route.borrow().clone();
+        connections.spawn(relay(socket, current_route, evidence.clone()));
+    }
+}
+
+async fn relay(socket: TcpStream, route: RelayRoute, evidence: Evidence) {
+    if let Err(error) = socket.set_nodelay(true) {
+        tracing::debug!(%error, "replies may be delayed");
+    }
+    let deposed = route.deposed.subscribe();
+    if let Err(error) = route.client.relay(socket, &route.endpoint, deposed).await {
+        evidence.timeline("port", json!({ "error": error.to_string() }));
     }
 }
 

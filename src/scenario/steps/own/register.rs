@@ -1,5 +1,5 @@
-//! The steps that this program has in Rust beside the built-in ones. Like Cucumber's own register,
-//! it is one for the process.
+//! The registry of the steps that a team has written in Rust and built into this program. As in
+//! Cucumber, there is one registry for the whole process.
 
 use crate::{
     manifest::Place,
@@ -14,51 +14,63 @@ use futures::future::LocalBoxFuture;
 use std::{any::Any, panic::Location, sync::OnceLock, time::Duration};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// A longer time cannot be added to every clock.
-const YEAR: Duration = Duration::from_hours(365 * 24);
+/// The longest timeout. A longer time cannot be added to every clock.
+const MAX_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 
-static REGISTER: OnceLock<(Vec<RustStep>, Duration)> = OnceLock::new();
+static REGISTRY: OnceLock<RustStepRegistry> = OnceLock::new();
 
-/// One use of a step.
+struct RustStepRegistry {
+    steps: Vec<RustStep>,
+    /// How long each step may take.
+    timeout: Duration,
+}
+
+/// The input of one call of a Rust step.
 pub(crate) struct Invocation {
+    /// Sends the requests of the function to its scenario.
     pub(crate) asks: UnboundedSender<Question>,
     pub(crate) arguments: Vec<String>,
     pub(crate) doc_string: Option<String>,
     pub(crate) table: Vec<Vec<String>>,
 }
 
-/// The function of a step, without its types.
+/// The function of a Rust step, with the types of its state and parameters erased.
 pub(crate) trait Function: Send + Sync {
+    /// Returns how many parameters the function takes after the scenario.
     fn parameters(&self) -> usize;
 
-    /// `kept` is what the earlier steps of the scenario have left there.
+    /// Calls the function. `state` holds the value that earlier steps of the scenario have left.
     fn invoke<'a>(
         &'a self,
-        kept: &'a mut Option<Box<dyn Any>>,
+        state: &'a mut Option<Box<dyn Any>>,
         invocation: Invocation,
     ) -> LocalBoxFuture<'a, Step>;
 }
 
+/// A step that a team has written in Rust.
 pub(crate) struct RustStep {
     pub(crate) keyword: StepType,
     pub(crate) expression: String,
+    /// The line that registers the step.
     pub(crate) location: &'static Location<'static>,
     pub(super) function: Box<dyn Function>,
-    /// Compiled at the first use: each process of a pod passes the registration too.
+    /// Compiled at the first use, because each process in a pod runs the registration too.
     pattern: OnceLock<Result<Regex, String>>,
 }
 
-/// Sets the steps, and how long each may take. Returns whether there were none before.
+/// Registers the steps, and how long each may take. Returns false, and changes nothing, on a second
+/// call.
 pub(crate) fn register(steps: Vec<RustStep>, timeout: Duration) -> bool {
-    REGISTER.set((steps, timeout.min(YEAR))).is_ok()
+    REGISTRY.set(RustStepRegistry { steps, timeout: timeout.min(MAX_TIMEOUT) }).is_ok()
 }
 
 pub(crate) fn rust_steps() -> &'static [RustStep] {
-    REGISTER.get().map(|(steps, _)| steps.as_slice()).unwrap_or_default()
+    REGISTRY.get().map(|registry| registry.steps.as_slice()).unwrap_or_default()
 }
 
+/// Returns how long each Rust step may take.
 pub(super) fn timeout() -> Duration {
-    REGISTER.get().map_or(YEAR, |(_, timeout)| *timeout)
+    REGISTRY.get().map_or(MAX_TIMEOUT, |registry| registry.timeout)
 }
 
 impl RustStep {
@@ -73,8 +85,11 @@ impl RustStep {
         }
     }
 
+    /// Returns the Rust step that matches this step of a feature.
     pub(in crate::scenario::steps) fn of(step: &gherkin::Step) -> Option<&'static Self> {
-        rust_steps().iter().find(|own| own.keyword == step.ty && own.matches(&step.value))
+        rust_steps()
+            .iter()
+            .find(|candidate| candidate.keyword == step.ty && candidate.matches(&step.value))
     }
 
     pub(crate) fn keyword_name(&self) -> &'static str {
@@ -97,9 +112,9 @@ impl RustStep {
         self.pattern().map(|pattern| arguments(pattern, text)).unwrap_or_default()
     }
 
-    /// Why it cannot run. `replaced` are the texts of steps that built-in definitions have taken
-    /// for theirs.
-    fn mistake(&self, replaced: &[String]) -> Option<String> {
+    /// Returns why the step cannot run, or `None` if it can. `replaced` are the texts of the steps
+    /// that a built-in definition has replaced.
+    fn problem(&self, replaced: &[String]) -> Option<String> {
         let pattern = match self.pattern() {
             Ok(pattern) => pattern,
             Err(error) => {
@@ -109,24 +124,25 @@ impl RustStep {
                 ));
             }
         };
-        // A string has a second group for the other kind of quotes.
-        let written = pattern
-            .capture_names()
-            .skip(1)
-            .filter(|name| !name.is_some_and(|name| name.ends_with("_1")))
-            .count();
-        let taken = self.function.parameters();
-        if written != taken {
+
+        let in_expression = parameter_count(pattern);
+        let in_function = self.function.parameters();
+        if in_expression != in_function {
             return Some(format!(
-                "has {written} parameters, and its function takes {taken} after the scenario; \
-                 make them the same"
+                "has {in_expression} parameters, and its function takes {in_function} after the \
+                 scenario; make them the same"
             ));
         }
-        replaced
-            .iter()
-            .find(|text| self.matches(text))
-            .map(|text| format!("has the text of the built-in step `{text}`; rename it"))
+
+        let built_in = replaced.iter().find(|text| self.matches(text))?;
+        Some(format!("has the text of the built-in step `{built_in}`; rename it"))
     }
+}
+
+fn parameter_count(pattern: &Regex) -> usize {
+    // A `{string}` has a second group for the other kind of quotes.
+    let is_second_group = |name: Option<&str>| name.is_some_and(|name| name.ends_with("_1"));
+    pattern.capture_names().skip(1).filter(|name| !is_second_group(*name)).count()
 }
 
 fn compile(expression: &str) -> Result<Regex, String> {
@@ -134,43 +150,60 @@ fn compile(expression: &str) -> Result<Regex, String> {
         .map_err(|error| error.to_string().replace('\n', " "))
 }
 
-/// The value of each parameter. A string is without its quotes, and `\"` in it is a quote.
+/// Returns the value of each parameter. A string is without its quotes, and `\"` in it is a quote.
 fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
     let Some(groups) = pattern.captures(text) else { return Vec::new() };
-    let values = pattern.capture_names().zip(groups.iter()).skip(1).filter_map(|(name, group)| {
-        let value = group?.as_str();
-        Some(match name {
+
+    let mut values = Vec::new();
+    for (name, group) in pattern.capture_names().zip(groups.iter()).skip(1) {
+        let Some(group) = group else { continue };
+        let value = group.as_str();
+        // Only the groups of a `{string}` have names: one for double quotes, one for single quotes.
+        values.push(match name {
             Some(name) if name.ends_with("_0") => value.replace("\\\"", "\""),
             Some(_) => value.replace("\\'", "'"),
             None => value.to_owned(),
-        })
-    });
-    values.collect()
+        });
+    }
+    values
 }
 
-/// An error for each step in Rust that cannot run in this system, at the line that registers it.
+/// Returns an error for each Rust step that cannot run in this system, at the line that registers
+/// it.
 pub(crate) fn mistakes(system: &System) -> Vec<SpecError> {
-    let mut replaced = Vec::new();
-    let guarantees = system
-        .documents
-        .iter()
-        .filter(|_| !rust_steps().is_empty())
-        .flat_map(|document| &document.guarantees);
-    for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
-        let texts = scenario.steps.iter().enumerate().filter_map(|(index, step)| {
-            scenario.lines(index).pop().filter(|line| line.text != step.value)
-        });
-        replaced.extend(texts.map(|line| line.text));
+    if rust_steps().is_empty() {
+        return Vec::new();
     }
-    let error = |step: &RustStep| {
-        let problem = format!("the step `{}` {}", step.expression, step.mistake(&replaced)?);
-        let (line, column) = (step.location.line().into(), step.location.column().into());
-        Some(SpecError::Form {
-            place: Place { line, column, ..Place::of_file(step.location.file()) },
-            problem,
-        })
-    };
-    rust_steps().iter().filter_map(error).collect()
+
+    let replaced = replaced_step_texts(system);
+    let mut errors = Vec::new();
+    for step in rust_steps() {
+        let Some(problem) = step.problem(&replaced) else { continue };
+        let place = Place {
+            line: step.location.line().into(),
+            column: step.location.column().into(),
+            ..Place::of_file(step.location.file())
+        };
+        let problem = format!("the step `{}` {problem}", step.expression);
+        errors.push(SpecError::Form { place, problem });
+    }
+    errors
+}
+
+/// Returns the text, as it was written, of each step that a definition has replaced by others.
+fn replaced_step_texts(system: &System) -> Vec<String> {
+    let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
+    let mut texts = Vec::new();
+    for scenario in guarantees.flat_map(|guarantee| &guarantee.scenarios) {
+        for (index, step) in scenario.steps.iter().enumerate() {
+            if let Some(line) = scenario.lines(index).pop()
+                && line.text != step.value
+            {
+                texts.push(line.text);
+            }
+        }
+    }
+    texts
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The thread on which the steps in Rust of one scenario run. A panic or a blocking call there
+//! The thread on which the Rust steps of one scenario run. A panic or a blocking call there
 //! stops no other scenario.
 
 use super::register::{Function, Invocation, RustStep};
@@ -13,7 +13,6 @@ use cucumber::gherkin;
 use futures::FutureExt as _;
 use std::{
     cell::RefCell,
-    iter,
     panic::{AssertUnwindSafe, PanicHookInfo},
     thread,
     time::Duration,
@@ -27,118 +26,143 @@ use tokio::{
     task::yield_now,
 };
 
-const THREAD: &str = "own-steps";
-/// As much as `main` has.
-const STACK: usize = 8 << 20;
-/// How long the state may take to be dropped.
-const LAST_DROP: Duration = Duration::from_secs(5);
+const THREAD_NAME: &str = "own-steps";
+/// 8 MiB, as the main thread has.
+const STACK_SIZE: usize = 8 << 20;
+/// How long the state of the steps may take to be dropped.
+const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 
 thread_local! {
-    /// Takes the message and the line of each panic, on the threads of a worker.
+    /// Receives the message and the location of each panic. Set only on the threads of a worker.
     static PANICS: RefCell<Option<UnboundedSender<String>>> = const { RefCell::new(None) };
 }
 
-type Job = (&'static dyn Function, Invocation, oneshot::Sender<Step>);
+/// One call that the worker thread is to make.
+struct StepJob {
+    function: &'static dyn Function,
+    invocation: Invocation,
+    result_sender: oneshot::Sender<Step>,
+}
 
+/// The scenario's handle to its worker thread.
 pub(super) struct Worker {
-    jobs: UnboundedSender<Job>,
-    asks: UnboundedSender<Question>,
+    jobs: UnboundedSender<StepJob>,
+    /// Each function gets a clone, through which it sends to `questions`.
+    question_sender: UnboundedSender<Question>,
     pub(super) questions: UnboundedReceiver<Question>,
     panics: UnboundedReceiver<String>,
-    /// Closed once the state is dropped.
+    /// Closed once the state of the steps is dropped.
     ended: oneshot::Receiver<()>,
 }
 
 impl Worker {
     pub(super) fn start() -> Step<Self> {
-        let ((jobs, waiting), (asks, questions), (alive, ended)) =
-            (unbounded_channel(), unbounded_channel(), oneshot::channel::<()>());
-        let (sender, panics) = unbounded_channel::<String>();
-        let collect_panics = move || PANICS.set(Some(sender.clone()));
-        let thread =
-            thread::Builder::new().name(THREAD.into()).stack_size(STACK).spawn(move || {
-                collect_panics();
-                match Builder::new_current_thread()
-                    .enable_all()
-                    .thread_name(THREAD)
-                    .on_thread_start(collect_panics)
-                    .build()
-                {
-                    Ok(runtime) => runtime.block_on(work(waiting)),
-                    Err(error) => {
-                        tracing::warn!(%error, "the runtime for steps in Rust does not start");
-                    }
-                }
-                drop(alive);
-            });
-        thread.map_err(|error| {
+        let (jobs, job_receiver) = unbounded_channel();
+        let (question_sender, questions) = unbounded_channel();
+        let (panic_sender, panics) = unbounded_channel();
+        let (alive, ended) = oneshot::channel::<()>();
+
+        let builder = thread::Builder::new().name(THREAD_NAME.into()).stack_size(STACK_SIZE);
+        let spawned = builder.spawn(move || {
+            run_thread(job_receiver, panic_sender);
+            drop(alive);
+        });
+        spawned.map_err(|error| {
             Failure::broken(format!("the thread for steps in Rust does not start: {error}"))
         })?;
-        Ok(Self { jobs, asks, questions, panics, ended })
+        Ok(Self { jobs, question_sender, questions, panics, ended })
     }
 
-    /// Calls the function. Dropping the receiver ends it at its next `await`.
+    /// Starts the function of the step, and returns a receiver for its result. Dropping the
+    /// receiver ends the function at its next `await`.
     pub(super) fn call(
         &self,
-        own: &'static RustStep,
+        rust_step: &'static RustStep,
         step: &gherkin::Step,
     ) -> oneshot::Receiver<Step> {
-        // The parser keeps the rest of the opening line, such as the `json` of `"""json`.
-        let below = |text: &str| {
-            text.split_once('\n').map_or(text, |(_, below)| below).trim_end().to_owned()
-        };
         let invocation = Invocation {
-            asks: self.asks.clone(),
-            arguments: own.arguments(&step.value),
-            doc_string: step.docstring.as_deref().map(below),
-            table: step.table.iter().flat_map(|table| table.rows.clone()).collect(),
+            asks: self.question_sender.clone(),
+            arguments: rust_step.arguments(&step.value),
+            doc_string: step.docstring.as_deref().map(doc_string_body),
+            table: step.table.as_ref().map(|table| table.rows.clone()).unwrap_or_default(),
         };
-        let (sender, done) = oneshot::channel();
-        if self.jobs.send((own.function.as_ref(), invocation, sender)).is_err() {
+
+        let (result_sender, result) = oneshot::channel();
+        let job = StepJob { function: rust_step.function.as_ref(), invocation, result_sender };
+        if self.jobs.send(job).is_err() {
             tracing::debug!("the thread has ended, which the receiver shows");
         }
-        done
+        result
     }
 
-    /// The first panic of a function or a task since the last call of this.
+    /// Returns the first panic of a function or a task since the last call, and drops the others.
     pub(super) fn take_panic(&mut self) -> Option<Failure> {
-        iter::from_fn(|| self.panics.try_recv().ok())
-            .reduce(|first, _| first)
-            .map(Failure::violated)
+        let first = self.panics.try_recv().ok()?;
+        while self.panics.try_recv().is_ok() {}
+        Some(Failure::violated(first))
     }
 
-    /// A thread that is blocked is left behind, and ends with the run.
+    /// Stops the thread. One that is blocked is left behind, and ends with the run.
     pub(super) async fn end(self) {
-        drop((self.jobs, self.questions));
-        at_most(LAST_DROP, "the state of the steps to be dropped", self.ended).await;
+        drop(self.jobs);
+        drop(self.questions);
+        at_most(DROP_TIMEOUT, "the state of the steps to be dropped", self.ended).await;
     }
 }
 
-async fn work(mut jobs: UnboundedReceiver<Job>) {
-    let mut kept = None;
-    while let Some((function, invocation, mut done)) = jobs.recv().await {
+/// Drops the rest of the opening line, such as the `json` of `"""json`, which the parser keeps.
+fn doc_string_body(text: &str) -> String {
+    let body = text.split_once('\n').map_or(text, |(_, body)| body);
+    body.trim_end().to_owned()
+}
+
+/// The body of the worker thread. It has a runtime of its own.
+fn run_thread(jobs: UnboundedReceiver<StepJob>, panics: UnboundedSender<String>) {
+    let collect_panics = move || PANICS.set(Some(panics.clone()));
+    collect_panics();
+
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .thread_name(THREAD_NAME)
+        .on_thread_start(collect_panics)
+        .build();
+    match runtime {
+        Ok(runtime) => runtime.block_on(run_jobs(jobs)),
+        Err(error) => {
+            tracing::warn!(%error, "the runtime for steps in Rust does not start");
+        }
+    }
+}
+
+/// Runs one job after the other, until the scenario ends or no longer waits for a result.
+async fn run_jobs(mut jobs: UnboundedReceiver<StepJob>) {
+    let mut state = None;
+    while let Some(StepJob { function, invocation, mut result_sender }) = jobs.recv().await {
+        let call = AssertUnwindSafe(function.invoke(&mut state, invocation)).catch_unwind();
         let returned = tokio::select! {
-            returned = AssertUnwindSafe(function.invoke(&mut kept, invocation)).catch_unwind() => returned,
-            () = done.closed() => return,
+            returned = call => returned,
+            () = result_sender.closed() => return,
         };
+
         // A task that the function has just spawned gets its turn within the step.
         yield_now().await;
-        if done
-            .send(returned.unwrap_or_else(|_| Err(Failure::violated("the step panicked"))))
-            .is_err()
-        {
+
+        let result = returned.unwrap_or_else(|_| Err(Failure::violated("the step panicked")));
+        if result_sender.send(result).is_err() {
             return;
         }
     }
 }
 
-/// For the panic hook: passes a panic of the team's code to the scenario of this thread. Its report
-/// takes the secrets out.
+/// For the panic hook: passes a panic of the team's code to the scenario of this thread. The report
+/// of the scenario removes secrets from the message.
 pub(crate) fn record_panic(panic: &PanicHookInfo<'_>) {
-    let at = panic.location().map(|location| format!(" (at {location})")).unwrap_or_default();
-    let text = format!("{}{at}", panic.payload_as_str().unwrap_or("the step panicked"));
+    let location = panic.location().map(|location| format!(" (at {location})")).unwrap_or_default();
+    let text = format!("{}{location}", panic.payload_as_str().unwrap_or("the step panicked"));
+
     let sender = PANICS.try_with(|sender| sender.borrow().clone()).ok().flatten();
-    if sender.is_none_or(|sender| sender.send(text).is_err()) {
+    let is_delivered = sender.is_some_and(|sender| sender.send(text).is_ok());
+    if !is_delivered {
         tracing::debug!("the thread that panicked belongs to no running scenario");
     }
 }

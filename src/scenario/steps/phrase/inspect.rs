@@ -12,8 +12,8 @@ use crate::{
 };
 use cucumber::gherkin::Step;
 
-/// The kind and the name of each object that a form of a parameter names, such as the addressee of
-/// a request.
+/// Returns the kind and the name of each object that a form of a parameter names, such as the
+/// recipient of a request.
 fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     let function = Function::with_attributes().find(|function| function.matches(step));
     let expression =
@@ -22,7 +22,7 @@ fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     Ok(strings.into_iter().filter_map(|(kind, name)| Some((kind?, name))).collect())
 }
 
-/// The files that a built-in step reads, or expects to be absent.
+/// Returns the files that a built-in step reads, or expects to be absent.
 pub(crate) fn files_read_by(step: &Step) -> Vec<String> {
     // A step with a wrong parameter never runs.
     named_in_forms(step)
@@ -33,43 +33,50 @@ pub(crate) fn files_read_by(step: &Step) -> Vec<String> {
         .collect()
 }
 
-/// The kind and the name of each thing that the step names, even if its comparison is wrong.
+/// Returns the kind and the name of each thing that the step names, even if its comparison is
+/// wrong.
 pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, String)> {
     let declared = Property::named_by(step).into_iter().map(|(kind, name)| (kind, unescaped(name)));
     declared.chain(named_in_forms(step).unwrap_or_default()).collect()
 }
 
-/// The kind and the name of each object that the step needs.
+/// Validates the parameters of the step. Returns the kind and the name of each object that it
+/// needs.
 ///
 /// # Errors
-/// What is wrong with a parameter, and what to write instead.
+/// Fails with a message that names the wrong parameter and says how to write it.
 pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     let in_forms = named_in_forms(step)?;
     if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
         unescaped(line).parse::<Command>()?;
     }
     let check = Check::of_step(&step.value);
-    check.iter().try_for_each(Check::validate)?;
-    let may_be_absent = check.is_some_and(|check| check.is_about_existence());
-    let mut named = Vec::new();
+    if let Some(check) = &check {
+        check.validate()?;
+    }
+
+    let mut needed = Vec::new();
     for (kind, name) in Property::named_by(step) {
         if kind != "rule" {
-            named.push((kind, unescaped(name)));
+            needed.push((kind, unescaped(name)));
         } else if !rules::ids().contains(&name) {
             return Err(format!(
                 "there is no rule {name}; `redis-conformance explain` lists all rules"
             ));
         }
     }
-    named.extend(
-        in_forms
-            .into_iter()
-            .filter(|(kind, _)| !(may_be_absent && ["object", "file"].contains(kind))),
-    );
-    Ok(named)
+
+    let checks_existence = check.is_some_and(|check| check.is_about_existence());
+    for (kind, name) in in_forms {
+        let may_be_absent = checks_existence && matches!(kind, "object" | "file");
+        if !may_be_absent {
+            needed.push((kind, name));
+        }
+    }
+    Ok(needed)
 }
 
-/// Whether the step uses an application, by itself or through its addressee.
+/// Whether the step uses an application, by itself or as the recipient of a request.
 pub(crate) fn needs_applications(step: &Step) -> bool {
     // A step with a wrong parameter never runs.
     let kinds: Vec<&str> =

@@ -1,4 +1,7 @@
-//! Every phrase that a feature may use, as a person would write it, with what it does.
+//! Lists every built-in step as a person would write it, with its explanation.
+//!
+//! The explanation is the doc comment of the step function, which `build.rs` collects. That comment
+//! may end with `Fix: …` lines, which reports show when the step fails.
 
 mod hint;
 mod inspect;
@@ -21,18 +24,21 @@ use std::{path::PathBuf, sync::Arc};
 /// The doc comments of step functions, with file and line of their attributes.
 static EXPLANATIONS: &[(&str, u64, &str)] = include!(concat!(env!("OUT_DIR"), "/explanations.rs"));
 
-/// One phrase with its keyword.
+/// A `{string}` is recognised only among this many first parameters of a step.
+const MAX_PARAMETERS: usize = 9;
+
+/// A built-in step with its keyword and its documentation.
 #[derive(Clone, Debug)]
 pub struct Phrase {
     /// `Given`, `When` or `Then`.
     pub keyword: &'static str,
-    /// `Redis is ready again within {int} seconds`.
+    /// The Cucumber expression, such as `Redis is ready again within {int} seconds`.
     pub expression: String,
-    /// What it does or checks, and what its parameters mean.
+    /// Describes the action or check of the step, and its parameters.
     pub explanation: &'static str,
-    /// What it is about.
+    /// The title of the topic under which the step is listed.
     pub topic: &'static str,
-    /// The function behind it.
+    /// The location of its function or definition.
     pub place: Place,
 }
 
@@ -45,75 +51,85 @@ impl Phrase {
     }
 }
 
-/// All phrases in reading order: by topic, and there `Given`, `When` and `Then`.
-pub(crate) fn phrases(built_ins: BuiltIns) -> Vec<Phrase> {
-    let mut all: Vec<_> =
-        Function::with_attributes().map(|function| of(built_ins, function)).collect();
-    all.sort_by_cached_key(|(order, phrase)| (*order, phrase.place.clone()));
-    all.into_iter()
-        .map(|(_, phrase)| phrase)
-        .chain(definitions::built_in().iter().map(alias))
-        .collect()
+/// The key by which steps are sorted. The fields are compared from first to last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ReadingOrder {
+    topic: usize,
+    keyword: usize,
+    part: usize,
 }
 
-fn alias(definition: &'static Definition) -> Phrase {
-    let Definition { expression, explanation, place, keywords, .. } = definition;
+/// Returns all built-in steps in reading order: by topic, and within it `Given`, `When` and `Then`.
+/// The aliases come last.
+pub(crate) fn phrases(built_ins: BuiltIns) -> Vec<Phrase> {
+    let mut steps: Vec<_> = Function::with_attributes()
+        .map(|function| describe_function(built_ins, function))
+        .collect();
+    steps.sort_by_cached_key(|(order, step)| (*order, step.place.clone()));
+
+    let aliases = definitions::built_in().iter().map(describe_alias);
+    steps.into_iter().map(|(_, step)| step).chain(aliases).collect()
+}
+
+fn describe_alias(definition: &'static Definition) -> Phrase {
+    let (explanation, _) = split(&definition.explanation);
+    let (topic, _) = topics::ALIASES;
     Phrase {
-        keyword: keywords[0],
-        expression: expression.clone(),
-        explanation: split(explanation).0,
-        topic: topics::ALIASES.0,
-        place: place.clone(),
+        keyword: definition.keywords[0],
+        expression: definition.expression.clone(),
+        explanation,
+        topic,
+        place: definition.place.clone(),
     }
 }
 
-/// The phrase of a function, and the order of its topic, its keyword and its part of the topic.
-fn of(
-    built_ins: BuiltIns,
-    Function { keyword, pattern, location, .. }: Function,
-) -> ([usize; 3], Phrase) {
+fn describe_function(built_ins: BuiltIns, function: Function) -> (ReadingOrder, Phrase) {
+    let Function { keyword, pattern, location, .. } = function;
     let expression = readable(pattern.as_str());
+    let (explanation, _) = split(doc_comment(location));
     let place = Place {
         file: Arc::new(PathBuf::from(location.path)),
         line: u64::from(location.line),
         column: u64::from(location.column),
     };
-    let explanation = split(doc_comment(location)).0;
-    let (topic, part) = topics::position(built_ins, &expression, &place.file);
-    let title = topics::all(built_ins).nth(topic).map_or("", |(title, _)| title);
-    (
-        [topic, keyword as usize, part],
-        Phrase {
-            keyword: definitions::keyword(keyword),
-            expression,
-            explanation,
-            topic: title,
-            place,
-        },
-    )
+
+    let position = topics::position(built_ins, &expression, &place.file);
+    let topic = topics::all(built_ins).nth(position.topic).map_or("", |(title, _)| title);
+    let order =
+        ReadingOrder { topic: position.topic, keyword: keyword as usize, part: position.part };
+
+    let keyword = definitions::keyword(keyword);
+    (order, Phrase { keyword, expression, explanation, topic, place })
 }
 
+/// Returns the doc comment of the step function at this location, or an empty text.
 pub(super) fn doc_comment(step: cucumber::step::Location) -> &'static str {
-    // A package that is built as a dependency has its whole path there.
-    let found = EXPLANATIONS
+    // If the package is built as a dependency, the location has its whole path.
+    let entry = EXPLANATIONS
         .iter()
         .find(|(file, line, _)| u64::from(step.line) == *line && step.path.ends_with(file));
-    found.map_or("", |(.., comment)| comment)
+    entry.map_or("", |(.., comment)| comment)
 }
 
-/// Turns the pattern that an expression was compiled to back into the expression.
+/// Turns the regular expression that a Cucumber expression was compiled to back into that
+/// expression.
 fn readable(pattern: &str) -> String {
     let mut text = pattern.trim_start_matches('^').trim_end_matches('$').to_owned();
+
     // A string is two alternatives, each in a group that is named after the parameter's number.
-    for parameter in 0..9 {
+    for parameter in 0..MAX_PARAMETERS {
         let string = format!(
             r#"(?:"(?P<__{parameter}_0>[^"\\]*(?:\\.[^"\\]*)*)"|'(?P<__{parameter}_1>[^'\\]*(?:\\.[^'\\]*)*)')"#
         );
         text = text.replace(&string, "{string}");
     }
+
+    // Our own types of parameters.
     for (name, pattern) in PATTERNS.iter() {
         text = text.replace(&format!("({pattern})"), &format!("{{{name}}}"));
     }
+
+    // Cucumber's other types.
     let float = r"([+-]?(?:inf|NaN|(?:\d+|\d+\.\d*|\d*\.\d+)(?:[eE][+-]?\d+)?))";
     for (pattern, name) in [
         (r"((?:-?\d+)|(?:\d+))", "{int}"),
@@ -126,7 +142,7 @@ fn readable(pattern: &str) -> String {
     text.replace(r"\-", "-")
 }
 
-/// The table below a phrase, its header first; each row has as many cells.
+/// Returns the table below a step, with its header first. Fails unless all rows are equally long.
 pub(crate) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
     let table = step.table.as_ref().ok_or_else(|| Failure::broken("this step needs a table"))?;
     match table.rows.iter().find(|row| row.len() != table.rows[0].len()) {
@@ -138,34 +154,47 @@ pub(crate) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
     }
 }
 
-const MARKS: [&str; 2] = [" Fix", " Unsafe fix"];
+/// Begins a fix that is safe for existing data.
+const SAFE_FIX_MARK: &str = " Fix";
+/// Begins a fix whose rollout can lose data.
+const UNSAFE_FIX_MARK: &str = " Unsafe fix";
 
-/// One `Fix` line of a step.
+/// One `Fix` line in the doc comment of a step.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
-    /// Such as `with Sentinels`. All must hold.
+    /// The fix applies only if all of these hold, such as `with Sentinels`.
     pub(in crate::scenario::steps) conditions: Vec<String>,
     pub(in crate::scenario::steps) fix: Fix,
 }
 
-/// The explanation and the changes in the doc comment of a step.
+/// Splits the doc comment of a step into its explanation and the fixes after it. A fix is written
+/// `Fix CONDITIONS: TEXT` or `Unsafe fix CONDITIONS: TEXT`.
 pub(super) fn split(comment: &str) -> (&str, Vec<Change>) {
-    let (mut rest, mut changes) = (comment, Vec::new());
-    while let Some((start, mark)) =
-        MARKS.iter().filter_map(|mark| Some((rest.rfind(mark)?, *mark))).max()
-    {
-        let Some((conditions, text)) = rest[start + mark.len()..].split_once(": ") else { break };
+    let mut explanation = comment;
+    let mut fixes = Vec::new();
+    while let Some((start, mark)) = last_fix_mark(explanation) {
+        let after_mark = &explanation[start + mark.len()..];
+        let Some((conditions, text)) = after_mark.split_once(": ") else { break };
+
         let conditions = conditions
             .split(',')
             .map(str::trim)
             .filter(|condition| !condition.is_empty())
             .map(str::to_owned)
             .collect();
-        changes
-            .insert(0, Change { conditions, fix: Fix::advice(text.to_owned(), mark == MARKS[0]) });
-        rest = &rest[..start];
+        let fix = Fix::advice(text.to_owned(), mark == SAFE_FIX_MARK);
+        fixes.insert(0, Change { conditions, fix });
+        explanation = &explanation[..start];
     }
-    (rest, changes)
+    (explanation, fixes)
+}
+
+/// Returns the offset and the mark of the last fix in the text.
+fn last_fix_mark(text: &str) -> Option<(usize, &'static str)> {
+    [SAFE_FIX_MARK, UNSAFE_FIX_MARK]
+        .into_iter()
+        .filter_map(|mark| Some((text.rfind(mark)?, mark)))
+        .max()
 }
 
 #[cfg(test)]

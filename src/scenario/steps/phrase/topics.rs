@@ -1,10 +1,10 @@
-//! What phrases are about, in the order in which the author of a feature needs them.
+//! Groups the built-in steps into topics, in the order in which the author of a feature needs them.
 
 use crate::plan::built_in::{BuiltIns, Topic};
 use std::path::Path;
 
-/// Titles, and what belongs to each: a phrase, or a file or folder in a folder `steps`. A phrase
-/// that is named does not follow its file.
+/// The title and the parts of each topic. A part is the expression of a step, or a file or folder
+/// below a folder `steps`. A step that is listed by its expression is not listed with its file.
 static GENERAL: &[Topic] = &[
     (
         "Start",
@@ -141,7 +141,7 @@ static GENERAL: &[Topic] = &[
 
 pub(super) const ALIASES: Topic = ("Aliases", &["aliases.rs"]);
 
-/// The general topics, those of the built-in systems, and the aliases.
+/// Returns the general topics, those of the built-in systems, and the aliases.
 pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = Topic> {
     GENERAL
         .iter()
@@ -150,22 +150,40 @@ pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = Topic> {
         .chain([ALIASES])
 }
 
-/// The first topics are the vocabulary.
+/// How many of the first topics hold the steps that the manual teaches.
 pub(super) const VOCABULARY: usize = 8;
 
-/// Which topic a phrase has, and which of the topic's parts it belongs to; the number of topics
-/// where it has none.
-pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> (usize, usize) {
+/// The place of a step in the list of topics.
+pub(super) struct TopicPosition {
+    /// The index in [`all`]. It is the number of topics if the step has none.
+    pub(super) topic: usize,
+    /// The index among the parts of the topic.
+    pub(super) part: usize,
+}
+
+/// Finds the topic of a step by its expression, or else by the file of its function.
+pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> TopicPosition {
+    if let Some(position) = find_part(built_ins, |part| part == expression) {
+        return position;
+    }
+
     let file = file.to_string_lossy();
-    let names = ["/steps/", "/systems/"]
-        .map(|folder| file.rsplit_once(folder).map_or("", |(_, name)| name));
-    let parts = || {
-        all(built_ins).enumerate().flat_map(|(topic, (_, parts))| {
-            parts.iter().enumerate().map(move |(at, part)| (topic, at, *part))
-        })
-    };
-    let named = parts().find(|(.., part)| *part == expression);
-    named
-        .or_else(|| parts().find(|(.., part)| names.iter().any(|name| name.starts_with(part))))
-        .map_or((all(built_ins).count(), 0), |(topic, at, _)| (topic, at))
+    let in_steps = path_below(&file, "/steps/");
+    let in_systems = path_below(&file, "/systems/");
+    find_part(built_ins, |part| in_steps.starts_with(part) || in_systems.starts_with(part))
+        .unwrap_or_else(|| TopicPosition { topic: all(built_ins).count(), part: 0 })
+}
+
+fn find_part(built_ins: BuiltIns, is_match: impl Fn(&str) -> bool) -> Option<TopicPosition> {
+    for (topic, (_, parts)) in all(built_ins).enumerate() {
+        if let Some(part) = parts.iter().position(|part| is_match(part)) {
+            return Some(TopicPosition { topic, part });
+        }
+    }
+    None
+}
+
+/// Returns the rest of the path after the last `folder` in it, or an empty text.
+fn path_below<'p>(path: &'p str, folder: &str) -> &'p str {
+    path.rsplit_once(folder).map_or("", |(_, rest)| rest)
 }

@@ -1,4 +1,7 @@
-//! Steps about memory: eviction under pressure, and head-room over the store.
+//! Steps about memory: which keys Redis evicts when it is full, and whether the memory limit leaves
+//! enough room above `maxmemory`.
+//!
+//! A `When` step fills Redis and records the outcome. The `Then` steps after it check that record.
 
 use crate::{
     base::wait::{Look, Until},
@@ -13,59 +16,94 @@ use crate::{
 use cucumber::{then, when};
 use std::{ops::Range, time::Duration};
 
-/// Bytes of a value: large enough to fill a store of hundreds of megabytes in a second or two,
-/// small against it, and with its header still in the largest of jemalloc's small classes, 14 KiB:
-/// what is larger takes a page more than itself, a quarter of it.
-const VALUE: usize = 14_000;
-/// Bytes of the values of a bus that carries jobs of every kind: all lengths from the one to the
-/// other, mixed. A bus whose values become shorter or longer all at once needs far more for some
-/// seconds: the allocator gives freed memory back only after ten of them.
-const MIXED: Range<usize> = 100..12_000;
-/// Entries that each stream is given, in one command.
-const ENTRIES: u64 = 10;
+/// The size of a value in bytes. It is large enough to fill hundreds of megabytes in a second or
+/// two, and small compared with those. With its header it still fits jemalloc's largest small size
+/// class, 14 KiB. A larger value would take an extra page, which is a quarter of its size.
+const VALUE_SIZE: usize = 14_000;
+/// The value sizes of a message bus that carries jobs of every kind: all lengths in this range,
+/// mixed. If all values became shorter or longer at once, Redis would need far more memory for a
+/// while, because the allocator returns freed memory only after ten seconds.
+const MIXED_VALUE_SIZES: Range<usize> = 100..12_000;
+/// The bytes that a write may take beside its value: the key, and the overhead of both.
+const WRITE_OVERHEAD: u64 = 4096;
+/// How many entries each stream gets, in one command.
+const STREAM_ENTRIES: u64 = 10;
 
-/// Which settings decide on what is evicted.
-const POLICY: [&str; 2] = ["maxmemory-policy", "maxmemory"];
+/// The unread replies grow by this many bytes at a time.
+const UNREAD_STEP: u64 = 16 << 20;
+/// Redis must survive this many bytes of unread replies.
+const UNREAD_GUARANTEED: u64 = 64 << 20;
+/// The most bytes of unread replies that are tried.
+const UNREAD_MAX: u64 = 512 << 20;
 
-/// What an earlier step did to the store.
+/// The settings that decide which keys are evicted.
+const EVICTION_SETTINGS: [&str; 2] = ["maxmemory-policy", "maxmemory"];
+
+/// The outcome of a step that filled the memory of Redis.
 #[derive(Debug, Default)]
 pub(in crate::scenario::steps) struct Pressure {
+    /// How many of the keys that were never read are gone.
     idle_gone: u64,
+    /// How many of the keys that were read all the time are gone.
     busy_gone: u64,
+    /// How many of the keys that were written last are gone.
     fresh_gone: u64,
-    /// The streams that were written, and those of them that have lost entries.
-    streams: u64,
-    torn: u64,
+    streams_written: u64,
+    /// How many streams have lost some of their entries.
+    partial_streams: u64,
+    /// `evicted_keys` of `INFO`.
     evicted: u64,
-    /// More than so many were to be evicted.
-    wanted: u64,
-    refused: Tally,
-    /// The step watched whether Redis is killed.
-    is_watched: bool,
-    /// How Redis came to its end under it, if it did.
-    death: Option<Death>,
+    /// The step had to cause more evictions than this.
+    eviction_goal: u64,
+    writes: Tally,
+    /// Whether the step watched for an exit of Redis.
+    watched_for_exit: bool,
+    /// `None` if Redis kept running.
+    exit: Option<RedisExit>,
 }
 
-/// The end of a Redis over a full store.
+impl Pressure {
+    fn keys_gone(&self) -> u64 {
+        self.idle_gone + self.busy_gone + self.fresh_gone
+    }
+
+    /// A handful of evictions says nothing about their order.
+    fn require_enough_evictions(&self) -> Step {
+        if self.evicted > self.eviction_goal {
+            return Ok(());
+        }
+        Err(Failure::violated(format!(
+            "only {} keys were evicted, and more than {} were to be",
+            self.evicted, self.eviction_goal
+        )))
+    }
+}
+
+/// An exit of Redis while its memory was filled.
 #[derive(Debug)]
-struct Death {
-    /// Bytes of unread replies that clients held, or were about to; 0 while the store was being
-    /// filled.
+struct RedisExit {
+    /// The bytes of unread replies that clients held, or were about to hold. 0 while keys were
+    /// still being written.
     unread: u64,
-    /// `state.terminated.reason` of its container: `OOMKilled`.
+    /// `state.terminated.reason` of its container, such as `OOMKilled`.
     reason: String,
 }
 
-impl Death {
+impl RedisExit {
+    /// Says when Redis exited, as part of a sentence.
     fn when(&self) -> String {
         match self.unread {
             0 => "while the store was filled".into(),
-            bytes => format!("with {} MB of unread replies", bytes >> 20),
+            bytes => format!("with {} MB of unread replies", megabytes(bytes)),
         }
     }
 }
 
-/// A number that `INFO` gives.
+fn megabytes(bytes: u64) -> u64 {
+    bytes >> 20
+}
+
+/// Returns the number in this field of `INFO`.
 pub(crate) async fn figure(world: &mut World, endpoint: &Endpoint, name: &str) -> Step<u64> {
     let info = world.command(endpoint, &["INFO", "all"]).await?;
     let value = replies::field(info.as_str().unwrap_or_default(), name);
@@ -74,37 +112,40 @@ pub(crate) async fn figure(world: &mut World, endpoint: &Endpoint, name: &str) -
         .ok_or_else(|| Failure::broken(format!("INFO has no {name}")))
 }
 
-/// The bytes that bound the store.
-async fn bound(world: &mut World) -> Step<u64> {
-    let most: u64 = world
-        .setting("maxmemory")
-        .await?
-        .parse()
-        .map_err(|_| Failure::broken("maxmemory is no number"))?;
-    if most == 0 {
+/// Returns `maxmemory` in bytes. Fails if it is 0, which means no limit.
+async fn require_maxmemory(world: &mut World) -> Step<u64> {
+    let setting = world.setting("maxmemory").await?;
+    let maxmemory: u64 = setting.parse().map_err(|_| Failure::broken("maxmemory is no number"))?;
+    if maxmemory == 0 {
         let failure = Failure::violated(
             "maxmemory is 0: nothing bounds the store, so that nothing is ever evicted",
         )
         .titled("maxmemory is 0, so Redis never evicts a key");
         return Err(failure.pointing_to(world.stage.place_of_setting(&["maxmemory"])));
     }
-    Ok(most)
+    Ok(maxmemory)
 }
 
-async fn load(client: &Client, endpoint: &Endpoint, load: Load, all: &mut Tally) -> Step {
+/// Sends the writes, and adds their outcomes to `total`.
+async fn send_writes(client: &Client, endpoint: &Endpoint, load: Load, total: &mut Tally) -> Step {
     let tally = client.load(endpoint, load).await?;
     for (reason, count) in &tally.refused {
-        *all.refused.entry(reason.clone()).or_default() += count;
+        *total.refused.entry(reason.clone()).or_default() += count;
     }
-    all.acknowledged += tally.acknowledged;
-    all.unknown += tally.unknown;
+    total.acknowledged += tally.acknowledged;
+    total.unknown += tally.unknown;
     Ok(())
 }
 
-/// How many keys of the range are gone.
-async fn gone(client: &Client, endpoint: &Endpoint, key: &str, range: Range<u64>) -> Step<u64> {
-    let there = client.load(endpoint, Load::command(&["EXISTS", key], range.clone())).await?;
-    Ok((range.end - range.start).saturating_sub(there.hit_count()))
+/// Counts the keys that are gone. Each number of the range replaces the `{}` in `key`.
+async fn count_gone(
+    client: &Client,
+    endpoint: &Endpoint,
+    key: &str,
+    range: Range<u64>,
+) -> Step<u64> {
+    let existing = client.load(endpoint, Load::command(&["EXISTS", key], range.clone())).await?;
+    Ok((range.end - range.start).saturating_sub(existing.hit_count()))
 }
 
 /// Fills Redis up to `maxmemory` and keeps writing, so that it has to choose which keys to evict.
@@ -113,144 +154,142 @@ async fn gone(client: &Client, endpoint: &Endpoint, key: &str, range: Range<u64>
 async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> Step {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
-    // As long as its file is rewritten, Redis counts no use of any key.
+    // While the append-only file is rewritten, Redis counts no use of any key.
     world.command(&endpoint, &["CONFIG", "SET", "auto-aof-rewrite-percentage", "0"]).await?;
-    // Two of these leave a tenth of the store free.
-    let half = bound(world).await? * 45 / 100 / VALUE as u64;
-    let mut all = Tally::default();
-    load(&client, &endpoint, Load::set("idle:{}", 0..half, VALUE), &mut all).await?;
-    load(&client, &endpoint, Load::set("busy:{}", 0..half, VALUE), &mut all).await?;
-    // Redis counts idle time in whole seconds. Each poll asks for another key, because one may be
-    // evicted already.
-    let mut asked = 0;
-    Until::within(Duration::from_secs(20))
-        .every(Duration::from_millis(200))
-        .met::<_, Failure, _>("keys to have been idle for three seconds", || {
-            let key = format!("idle:{asked}");
-            asked = (asked + 1) % half.max(1);
-            let (client, endpoint) = (&client, &endpoint);
-            async move {
-                let answer = client.command(endpoint, &["OBJECT", "IDLETIME", &key]).await?;
-                Ok(match (answer.number(), &answer.answer) {
-                    (Some(idle), _) if idle >= 3 => Look::Ready(()),
-                    // Who evicts by frequency counts uses and not seconds.
-                    (None, Answer::Refused(reason)) if reason.contains("LFU") => Look::Ready(()),
-                    _ => Look::NotYet(format!("{key}: {answer}")),
-                })
-            }
-        })
-        .await?;
+
+    // The idle keys and the busy keys each take 45% of the memory, which leaves a tenth free.
+    let group_size = require_maxmemory(world).await? * 45 / 100 / VALUE_SIZE as u64;
+    let mut writes = Tally::default();
+    for key in ["idle:{}", "busy:{}"] {
+        let load = Load::set(key, 0..group_size, VALUE_SIZE);
+        send_writes(&client, &endpoint, load, &mut writes).await?;
+    }
+    await_idle_keys(&client, &endpoint, group_size).await?;
+
+    // Filling Redis four times is more than any eviction needs. Without evictions, the loop would
+    // be endless.
+    let max_writes = group_size * 8;
+    let batch_size = group_size / 20;
     let mut written = 0;
-    // Four stores full are more than any eviction needs; without one the loop would be endless.
-    let most = half * 8;
     let mut evicted = 0;
-    while evicted <= evictions && written < most && all.refusals() == 0 {
-        client.load(&endpoint, Load::command(&["EXISTS", "busy:{}"], 0..half)).await?;
-        client.load(&endpoint, Load::command(&["GETRANGE", "busy:{}", "0", "0"], 0..half)).await?;
-        load(
-            &client,
-            &endpoint,
-            Load::set("fresh:{}", written..written + half / 20, VALUE),
-            &mut all,
-        )
-        .await?;
-        written += half / 20;
+    while evicted <= evictions && written < max_writes && writes.refusals() == 0 {
+        read_busy_keys(&client, &endpoint, group_size).await?;
+        let load = Load::set("fresh:{}", written..written + batch_size, VALUE_SIZE);
+        send_writes(&client, &endpoint, load, &mut writes).await?;
+        written += batch_size;
         evicted = figure(world, &endpoint, "evicted_keys").await?;
     }
+
     world.data.pressure = Some(Pressure {
-        idle_gone: gone(&client, &endpoint, "idle:{}", 0..half).await?,
-        busy_gone: gone(&client, &endpoint, "busy:{}", 0..half).await?,
-        fresh_gone: gone(&client, &endpoint, "fresh:{}", 0..written).await?,
+        idle_gone: count_gone(&client, &endpoint, "idle:{}", 0..group_size).await?,
+        busy_gone: count_gone(&client, &endpoint, "busy:{}", 0..group_size).await?,
+        fresh_gone: count_gone(&client, &endpoint, "fresh:{}", 0..written).await?,
         evicted,
-        wanted: evictions,
-        refused: all,
+        eviction_goal: evictions,
+        writes,
         ..Pressure::default()
     });
     Ok(())
 }
 
-impl Pressure {
-    /// A handful of evictions says nothing about their order.
-    fn suffices(&self) -> Step {
-        if self.evicted > self.wanted {
-            return Ok(());
-        }
-        Err(Failure::violated(format!(
-            "only {} keys were evicted, and more than {} were to be",
-            self.evicted, self.wanted
-        )))
-    }
+/// Waits until the idle keys are three seconds old, because Redis counts idle time in whole
+/// seconds.
+async fn await_idle_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -> Step {
+    // Each poll asks for another key, because one may be evicted already.
+    let mut number = 0;
+    let poll_next_key = || {
+        let key = format!("idle:{number}");
+        number = (number + 1) % key_count.max(1);
+        poll_idle_time(client, endpoint, key)
+    };
+    Until::within(Duration::from_secs(20))
+        .every(Duration::from_millis(200))
+        .met("keys to have been idle for three seconds", poll_next_key)
+        .await
 }
 
-fn pressure(world: &World) -> Step<&Pressure> {
-    world
-        .data
-        .pressure
-        .as_ref()
-        .ok_or_else(|| Failure::broken("no earlier step put the store under pressure"))
+async fn poll_idle_time(client: &Client, endpoint: &Endpoint, key: String) -> Step<Look<()>> {
+    let reply = client.command(endpoint, &["OBJECT", "IDLETIME", &key]).await?;
+    Ok(match (reply.number(), &reply.answer) {
+        (Some(idle_seconds), _) if idle_seconds >= 3 => Look::Ready(()),
+        // An LFU policy counts uses, not seconds.
+        (None, Answer::Refused(reason)) if reason.contains("LFU") => Look::Ready(()),
+        _ => Look::NotYet(format!("{key}: {reply}")),
+    })
+}
+
+async fn read_busy_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -> Step {
+    client.load(endpoint, Load::command(&["EXISTS", "busy:{}"], 0..key_count)).await?;
+    client.load(endpoint, Load::command(&["GETRANGE", "busy:{}", "0", "0"], 0..key_count)).await?;
+    Ok(())
+}
+
+/// Returns the outcome of the earlier step that filled the memory.
+fn recorded_pressure(world: &World) -> Step<&Pressure> {
+    let pressure = world.data.pressure.as_ref();
+    pressure.ok_or_else(|| Failure::broken("no earlier step put the store under pressure"))
 }
 
 /// Redis must have accepted every write of the earlier step that filled its memory.
 #[then("no write was refused")]
 async fn no_write_was_refused(world: &mut World) -> Step {
-    let pressure = pressure(world)?;
-    let is_full = pressure.refused.refused.keys().any(|reason| reason.starts_with("OOM"));
-    refused_none(pressure).map_err(|failure| {
-        blame_policy(world, failure, |policy| is_full && !policy.starts_with("allkeys-"))
-    })
+    let pressure = recorded_pressure(world)?;
+    let is_full = pressure.writes.refused.keys().any(|reason| reason.starts_with("OOM"));
+    let Err(failure) = require_all_acknowledged(&pressure.writes) else { return Ok(()) };
+    Err(blame_policy(world, failure, |policy| is_full && !policy.starts_with("allkeys-")))
 }
 
-/// Points at the eviction policy, and asks for `allkeys-lru` if the written one explains the
-/// failure.
+/// Points the failure at the eviction policy. If the policy in the manifests `explains` the
+/// failure, also asks for `allkeys-lru`.
 fn blame_policy(world: &World, failure: Failure, explains: impl Fn(&str) -> bool) -> Failure {
     let Ok(redis) = world.stage.redis() else { return failure };
     let server = &redis.role.server;
-    if explains(server.config.value("maxmemory-policy").unwrap_or("noeviction")) {
+    let policy = server.config.value("maxmemory-policy").unwrap_or("noeviction");
+    if explains(policy) {
         failure
             .pointing_to(Some(server.place_of_setting("maxmemory-policy")))
             .needing_setting("maxmemory-policy", "allkeys-lru")
     } else {
-        failure.pointing_to(world.stage.place_of_setting(&POLICY))
+        failure.pointing_to(world.stage.place_of_setting(&EVICTION_SETTINGS))
     }
 }
 
-/// Whether every write of the step was acknowledged.
-fn refused_none(pressure: &Pressure) -> Step {
-    let tally = &pressure.refused;
-    if tally.acknowledged == 0 {
+fn evicts_at_random(policy: &str) -> bool {
+    policy == "allkeys-random"
+}
+
+fn require_all_acknowledged(writes: &Tally) -> Step {
+    if writes.acknowledged == 0 {
         return Err(Failure::broken("no write was acknowledged at all"));
     }
-    match tally.refused.iter().next() {
-        Some((reason, count)) => {
-            Err(Failure::violated(format!("{count} writes were refused: {reason}"))
-                .titled(&format!("Redis refused {count} writes when its memory was full")))
-        }
-        None if tally.unknown > 0 => {
-            Err(Failure::violated(format!("{} writes got no answer", tally.unknown)))
-        }
-        None => Ok(()),
+    if let Some((reason, count)) = writes.refused.iter().next() {
+        return Err(Failure::violated(format!("{count} writes were refused: {reason}"))
+            .titled(&format!("Redis refused {count} writes when its memory was full")));
     }
+    if writes.unknown > 0 {
+        return Err(Failure::violated(format!("{} writes got no answer", writes.unknown)));
+    }
+    Ok(())
 }
 
 /// Counts which keys Redis evicted. This share or more must be keys that were never read.
 #[then(expr = "at least {int} percent of the evicted keys had been idle")]
 async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
-    let pressure = pressure(world)?;
-    let all = pressure.idle_gone + pressure.busy_gone + pressure.fresh_gone;
-    if all == 0 {
+    let pressure = recorded_pressure(world)?;
+    let gone = pressure.keys_gone();
+    if gone == 0 {
         return Err(Failure::violated("no key was evicted")
-            .pointing_to(world.stage.place_of_setting(&POLICY)));
+            .pointing_to(world.stage.place_of_setting(&EVICTION_SETTINGS)));
     }
-    pressure.suffices()?;
-    let share = pressure.idle_gone * 100 / all;
+    pressure.require_enough_evictions()?;
+
+    let share = pressure.idle_gone * 100 / gone;
     let text = format!(
-        "{share} percent of {all} evicted keys had been idle ({} busy, {} fresh)",
+        "{share} percent of {gone} evicted keys had been idle ({} busy, {} fresh)",
         pressure.busy_gone, pressure.fresh_gone
     );
     if share < percent {
-        return Err(blame_policy(world, Failure::violated(text), |policy| {
-            policy == "allkeys-random"
-        }));
+        return Err(blame_policy(world, Failure::violated(text), evicts_at_random));
     }
     world.stage.note(text);
     Ok(())
@@ -260,16 +299,16 @@ async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
 /// time.
 #[then(expr = "at most {int} percent of the evicted keys were in use")]
 async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
-    let pressure = pressure(world)?;
-    pressure.suffices()?;
-    let all = pressure.idle_gone + pressure.busy_gone + pressure.fresh_gone;
-    let text = format!("{} of {all} evicted keys were in frequent use", pressure.busy_gone);
-    if pressure.busy_gone * 100 > all * percent {
-        return Err(blame_policy(world, Failure::violated(text), |policy| {
-            policy == "allkeys-random"
-        }));
+    let pressure = recorded_pressure(world)?;
+    pressure.require_enough_evictions()?;
+
+    let gone = pressure.keys_gone();
+    let text = format!("{} of {gone} evicted keys were in frequent use", pressure.busy_gone);
+    if pressure.busy_gone * 100 > gone * percent {
+        return Err(blame_policy(world, Failure::violated(text), evicts_at_random));
     }
-    world.premise(Premise::AtLeastOne("evicted key"), all > 0);
+
+    world.premise(Premise::AtLeastOne("evicted key"), gone > 0);
     world.stage.note(text);
     Ok(())
 }
@@ -282,17 +321,17 @@ async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
     let endpoint = world.first_master().await?.endpoint;
     let used = figure(world, &endpoint, "used_memory").await?;
     let not_counted = figure(world, &endpoint, "mem_not_counted_for_evict").await?;
-    let most = figure(world, &endpoint, "maxmemory").await?;
-    // One write: the value, its key and their overhead.
-    let write = VALUE as u64 + 4096;
+    let maxmemory = figure(world, &endpoint, "maxmemory").await?;
+
+    let one_write = VALUE_SIZE as u64 + WRITE_OVERHEAD;
     let counted = used.saturating_sub(not_counted);
-    if counted > most + write {
+    if counted > maxmemory + one_write {
         let failure = Failure::violated(format!(
-            "{counted} bytes count, over maxmemory {most} and one write of {write}"
+            "{counted} bytes count, over maxmemory {maxmemory} and one write of {one_write}"
         ));
         return Err(failure.pointing_to(world.stage.place_of_setting(&["maxmemory"])));
     }
-    world.stage.note(format!("{counted} bytes of at most {most} are used"));
+    world.stage.note(format!("{counted} bytes of at most {maxmemory} are used"));
     Ok(())
 }
 
@@ -301,73 +340,84 @@ async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
 async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -> Step {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
-    let per_stream = VALUE / 8;
-    let batch = bound(world).await? / (per_stream as u64 * ENTRIES) / 5;
-    // One command a stream: a stream that is evicted between two of its entries would begin anew
-    // with the later ones.
+
+    // A batch fills a fifth of the memory, and all batches together fill it eight times.
+    let entry_size = VALUE_SIZE / 8;
+    let batch_size = require_maxmemory(world).await? / (entry_size as u64 * STREAM_ENTRIES) / 5;
+    let max_streams = batch_size * 40;
+
+    // One command writes a whole stream. A stream that is evicted between two of its entries would
+    // start again with the later ones.
     let script = format!(
-        "for i=1,{ENTRIES} do redis.call('XADD', KEYS[1], '*', 'value', ARGV[1]) end return 1"
+        "for i=1,{STREAM_ENTRIES} do redis.call('XADD', KEYS[1], '*', 'value', ARGV[1]) end return \
+         1"
     );
-    let mut all = Tally::default();
-    let (mut written, mut evicted) = (0, 0);
-    while evicted <= evictions && written < batch * 40 && all.refusals() == 0 {
-        let write = Load::command(
-            &["EVAL", &script, "1", "stream:{}", "{value}"],
-            written..written + batch,
-        )
-        .value(per_stream);
-        load(&client, &endpoint, write, &mut all).await?;
-        written += batch;
+    let command = ["EVAL", script.as_str(), "1", "stream:{}", "{value}"];
+
+    let mut writes = Tally::default();
+    let mut written = 0;
+    let mut evicted = 0;
+    while evicted <= evictions && written < max_streams && writes.refusals() == 0 {
+        let load = Load::command(&command, written..written + batch_size).value(entry_size);
+        send_writes(&client, &endpoint, load, &mut writes).await?;
+        written += batch_size;
         evicted = figure(world, &endpoint, "evicted_keys").await?;
     }
-    let count = format!(
-        "local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {ENTRIES} then return 0 end \
-         return n"
-    );
-    let torn = client
-        .load(&endpoint, Load::command(&["EVAL", &count, "1", "stream:{}"], 0..written))
-        .await?;
-    if torn.unknown > 0 || torn.refusals() > 0 {
-        let why =
-            torn.refused.keys().next().or(torn.first_unknown.as_ref()).cloned().unwrap_or_default();
-        return Err(Failure::broken(format!(
-            "{} streams could not be looked at: {why}",
-            torn.unknown + torn.refusals()
-        )));
-    }
+
+    let partial_streams = count_partial_streams(&client, &endpoint, written).await?;
     world.data.pressure = Some(Pressure {
-        streams: written,
-        torn: torn.hit_count(),
+        streams_written: written,
+        partial_streams,
         evicted,
-        wanted: evictions,
-        refused: all,
+        eviction_goal: evictions,
+        writes,
         ..Pressure::default()
     });
     Ok(())
 }
 
+/// Counts the streams that have lost some of their entries, but not all.
+async fn count_partial_streams(client: &Client, endpoint: &Endpoint, written: u64) -> Step<u64> {
+    let script = format!(
+        "local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {STREAM_ENTRIES} then return 0 \
+         end return n"
+    );
+    let load = Load::command(&["EVAL", &script, "1", "stream:{}"], 0..written);
+    let tally = client.load(endpoint, load).await?;
+
+    let failed = tally.unknown + tally.refusals();
+    if failed > 0 {
+        let first_reason = tally.refused.keys().next().or(tally.first_unknown.as_ref());
+        let reason = first_reason.cloned().unwrap_or_default();
+        return Err(Failure::broken(format!("{failed} streams could not be looked at: {reason}")));
+    }
+    Ok(tally.hit_count())
+}
+
 /// Redis may evict complete streams, but must not remove single entries.
 #[then("each stream is whole or gone")]
 async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
-    let pressure = pressure(world)?;
-    let policy = || world.stage.place_of_setting(&POLICY);
-    if let Some((reason, count)) = pressure.refused.refused.iter().next() {
-        let why = format!(
+    let pressure = recorded_pressure(world)?;
+    if let Some((reason, count)) = pressure.writes.refused.iter().next() {
+        return Err(Failure::skipped(format!(
             "{count} writes were refused ({reason}), so a short stream proves nothing; check that \
              with: Then no write was refused"
-        );
-        return Err(Failure::skipped(why));
-    }
-    refused_none(pressure).map_err(|failure| failure.pointing_to(policy()))?;
-    pressure.suffices().map_err(|failure| failure.pointing_to(policy()))?;
-    if pressure.torn > 0 {
-        return Err(Failure::violated(format!(
-            "{} streams have lost some of their entries",
-            pressure.torn
         )));
     }
-    let (note, has_streams) =
-        (format!("{} whole streams were evicted", pressure.evicted), pressure.streams > 0);
+
+    let at_policy =
+        |failure: Failure| failure.pointing_to(world.stage.place_of_setting(&EVICTION_SETTINGS));
+    require_all_acknowledged(&pressure.writes).map_err(at_policy)?;
+    pressure.require_enough_evictions().map_err(at_policy)?;
+    if pressure.partial_streams > 0 {
+        return Err(Failure::violated(format!(
+            "{} streams have lost some of their entries",
+            pressure.partial_streams
+        )));
+    }
+
+    let note = format!("{} whole streams were evicted", pressure.evicted);
+    let has_streams = pressure.streams_written > 0;
     world.premise(Premise::AtLeastOne("stream"), has_streams);
     world.stage.note(note);
     world.stage.note(format!(
@@ -377,81 +427,111 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     Ok(())
 }
 
-/// One step of unread replies, and the most that is tried.
-const REPLIES: u64 = 16 << 20;
-const MOST: u64 = 512 << 20;
-
 /// Fills Redis with values of mixed sizes. Clients then leave replies unread, up to 512 MB, until
 /// Redis is killed.
 #[when("the store is filled, fragmented, and clients hold 64 MB of unread replies")]
 async fn the_store_is_filled(world: &mut World) -> Step {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
-    let most = bound(world).await?;
-    // As many as fill the store twice: every key of the first filling makes room for one of another
-    // length.
-    let mean = (MIXED.start + MIXED.end) as u64 / 2;
-    let twice = most * 2 / mean;
-    // Before the first write: filling the store may be enough to be killed.
+    let maxmemory = require_maxmemory(world).await?;
+    // Taken before the first write, because the writes alone may get Redis killed.
     let run = world.run().await?;
-    let before = run.master();
-    let mut all = Tally::default();
-    let mixed = Load::set("key:{}", 0..twice, MIXED.start).spread(MIXED.end - MIXED.start);
-    load(&client, &endpoint, mixed, &mut all).await?;
-    let mut death = death_of(&run, &before, 0).await?;
-    if death.is_none() {
-        let used = figure(world, &endpoint, "used_memory").await?;
-        if used < most / 10 * 9 {
-            return Err(Failure::broken(format!(
-                "the store holds {used} bytes of {most}, and was to be full"
-            )));
-        }
-        let resident = figure(world, &endpoint, "used_memory_rss").await?;
-        world.stage.note(format!(
-            "the full store of {} MB takes {} MB of memory",
-            used >> 20,
-            resident >> 20
-        ));
+    let master = run.master();
+
+    let mut writes = Tally::default();
+    send_writes(&client, &endpoint, fragmenting_load(maxmemory), &mut writes).await?;
+
+    let mut exit = await_answer_or_exit(&run, &master, 0).await?;
+    if exit.is_none() {
+        require_full_memory(world, &endpoint, maxmemory).await?;
+        exit = hold_unread_replies(&client, &endpoint, &run, &master).await?;
     }
-    let mut held = Vec::new();
-    let mut bytes = 0;
-    while death.is_none() && bytes < MOST {
-        let holding = client.hold(&endpoint, REPLIES).await;
-        bytes += REPLIES;
-        death = death_of(&run, &before, bytes).await?;
-        if death.is_none() {
-            held.push(holding?);
-        }
-    }
-    for holding in held {
-        holding.release().await?;
-    }
+
     world.data.pressure =
-        Some(Pressure { is_watched: true, death, refused: all, ..Pressure::default() });
+        Some(Pressure { watched_for_exit: true, exit, writes, ..Pressure::default() });
     Ok(())
 }
 
-/// Waits until the same process answers, or its container has restarted.
-async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>> {
-    let poll =
-        || async {
-            let view = run.poll().await?;
-            Ok(
-                match view.members.iter().find(|member| {
-                    (&member.uid, &member.container) == (&before.uid, &before.container)
-                }) {
-                    Some(Member { restarts, last_exit, .. }) if *restarts > before.restarts => {
-                        let reason = last_exit
-                            .as_ref()
-                            .map_or("the kubelet reports no reason", |(reason, _)| reason);
-                        Look::Ready(Some(Death { unread, reason: reason.into() }))
-                    }
-                    Some(now) if now.answers() && now.run_id == before.run_id => Look::Ready(None),
-                    _ => Look::NotYet(view.to_string()),
-                },
-            )
-        };
+/// Returns writes of mixed sizes that fill the memory twice. So each key of the first half makes
+/// room for one of another length.
+fn fragmenting_load(maxmemory: u64) -> Load {
+    let sizes = MIXED_VALUE_SIZES;
+    let mean_size = (sizes.start + sizes.end) as u64 / 2;
+    let key_count = maxmemory * 2 / mean_size;
+    Load::set("key:{}", 0..key_count, sizes.start).spread(sizes.end - sizes.start)
+}
+
+/// Fails unless Redis uses nine tenths of `maxmemory`. Notes its resident memory for the report.
+async fn require_full_memory(world: &mut World, endpoint: &Endpoint, maxmemory: u64) -> Step {
+    let used = figure(world, endpoint, "used_memory").await?;
+    if used < maxmemory / 10 * 9 {
+        return Err(Failure::broken(format!(
+            "the store holds {used} bytes of {maxmemory}, and was to be full"
+        )));
+    }
+
+    let resident = figure(world, endpoint, "used_memory_rss").await?;
+    world.stage.note(format!(
+        "the full store of {} MB takes {} MB of memory",
+        megabytes(used),
+        megabytes(resident)
+    ));
+    Ok(())
+}
+
+/// Leaves more and more replies unread, until Redis exits or [`UNREAD_MAX`] is reached. Returns
+/// `None` if Redis survives.
+async fn hold_unread_replies(
+    client: &Client,
+    endpoint: &Endpoint,
+    run: &Run,
+    master: &Member,
+) -> Step<Option<RedisExit>> {
+    let mut holdings = Vec::new();
+    let mut unread = 0;
+    let mut exit = None;
+    while exit.is_none() && unread < UNREAD_MAX {
+        let holding = client.hold(endpoint, UNREAD_STEP).await;
+        unread += UNREAD_STEP;
+        exit = await_answer_or_exit(run, master, unread).await?;
+        // An error of the client counts only if Redis still runs.
+        if exit.is_none() {
+            holdings.push(holding?);
+        }
+    }
+
+    for holding in holdings {
+        holding.release().await?;
+    }
+    Ok(exit)
+}
+
+/// Waits until the process of `before` answers, or its container has restarted. Returns `None` if
+/// it answers.
+async fn await_answer_or_exit(run: &Run, before: &Member, unread: u64) -> Step<Option<RedisExit>> {
+    let poll = || poll_exit(run, before, unread);
     Until::within(Duration::from_secs(70)).met("Redis to answer or to restart", poll).await
+}
+
+async fn poll_exit(run: &Run, before: &Member, unread: u64) -> Step<Look<Option<RedisExit>>> {
+    let view = run.poll().await?;
+    let same_container = view
+        .members
+        .iter()
+        .find(|member| member.uid == before.uid && member.container == before.container);
+    let Some(now) = same_container else { return Ok(Look::NotYet(view.to_string())) };
+
+    if now.restarts > before.restarts {
+        let reason = match &now.last_exit {
+            Some((reason, _)) => reason.clone(),
+            None => "the kubelet reports no reason".to_owned(),
+        };
+        return Ok(Look::Ready(Some(RedisExit { unread, reason })));
+    }
+    if now.answers() && now.run_id == before.run_id {
+        return Ok(Look::Ready(None));
+    }
+    Ok(Look::NotYet(view.to_string()))
 }
 
 /// Redis must have survived the full memory and 64 MB of unread replies without an OOM kill.
@@ -460,48 +540,45 @@ async fn death_of(run: &Run, before: &Member, unread: u64) -> Step<Option<Death>
 #[then("Redis was not OOM-killed")]
 async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
     let limit = format!("{}/resources/limits/memory", world.stage.redis()?.container_pointer());
-    world.premise(
-        Premise::AtLeastOne("memory limit"),
-        world.stage.redis_object()?.at(&limit).is_some(),
-    );
-    world.premise(
-        Premise::AtLeastOne("full store with unread replies"),
-        pressure(world)?.is_watched,
-    );
-    match &pressure(world)?.death {
-        // Beyond that nothing is promised: a shell around a killed Redis ends by itself, for a
-        // reason of its own.
-        Some(death) if death.unread > 64 << 20 => Ok(()),
-        Some(death) if death.reason != "OOMKilled" => Err(Failure::broken(format!(
-            "{}, Redis ended for another reason than memory: {}",
-            death.when(),
-            death.reason
-        ))),
-        Some(death) => {
-            let failure =
-                Failure::violated(format!("{} Redis ended: {}", death.when(), death.reason))
-                    .titled("Redis was ended while its memory filled")
-                    .titled(&format!("Redis ended while its memory filled: {}", death.reason));
-            Err(failure.pointing_to(world.stage.place_of_field("/resources/limits/memory")))
-        }
-        None => Ok(()),
+    let has_limit = world.stage.redis_object()?.at(&limit).is_some();
+    world.premise(Premise::AtLeastOne("memory limit"), has_limit);
+    let watched_for_exit = recorded_pressure(world)?.watched_for_exit;
+    world.premise(Premise::AtLeastOne("full store with unread replies"), watched_for_exit);
+
+    let Some(exit) = &recorded_pressure(world)?.exit else { return Ok(()) };
+    // Nothing is guaranteed beyond that, so the reason does not matter: a shell around a killed
+    // Redis exits for a reason of its own.
+    if exit.unread > UNREAD_GUARANTEED {
+        return Ok(());
     }
+    if exit.reason != "OOMKilled" {
+        return Err(Failure::broken(format!(
+            "{}, Redis ended for another reason than memory: {}",
+            exit.when(),
+            exit.reason
+        )));
+    }
+
+    let failure = Failure::violated(format!("{} Redis ended: {}", exit.when(), exit.reason))
+        .titled("Redis was ended while its memory filled")
+        .titled(&format!("Redis ended while its memory filled: {}", exit.reason));
+    Err(failure.pointing_to(world.stage.place_of_field("/resources/limits/memory")))
 }
 
 /// Adds a line to the report: how many MB of unread replies it took until Redis was killed, if it
 /// was.
 #[then("the report shows how many MB of unread replies get Redis OOM-killed")]
 async fn it_is_told_when_redis_dies(world: &mut World) -> Step {
-    let note = match &pressure(world)?.death {
-        Some(death) if death.reason == "OOMKilled" => {
-            format!("killed for memory {} over a full, fragmented store", death.when())
+    let note = match &recorded_pressure(world)?.exit {
+        Some(exit) if exit.reason == "OOMKilled" => {
+            format!("killed for memory {} over a full, fragmented store", exit.when())
         }
-        Some(death) => {
-            format!("ended ({}) {} over a full, fragmented store", death.reason, death.when())
+        Some(exit) => {
+            format!("ended ({}) {} over a full, fragmented store", exit.reason, exit.when())
         }
         None => format!(
             "not killed for memory with {} MB of unread replies over a full, fragmented store",
-            MOST >> 20
+            megabytes(UNREAD_MAX)
         ),
     };
     world.stage.note(note);

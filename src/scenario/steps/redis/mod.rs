@@ -1,4 +1,6 @@
 //! Steps about Redis itself: that it runs, what it answers, under which user.
+//!
+//! The steps that inspect its data directory and the log of its shutdown are here too.
 
 pub(crate) mod memory;
 pub(super) mod sentinels;
@@ -9,7 +11,7 @@ use crate::{
         products,
         wait::{Look, Until},
     },
-    manifest::{Object, json, roles::Data},
+    manifest::{Object, ObjectKey, json, roles::Data},
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World, caveat,
@@ -18,65 +20,94 @@ use crate::{
             names,
         },
     },
-    survival::{replies, traffic::Endpoint, wordings::Logged},
-    targets::Target,
+    survival::{
+        replies,
+        traffic::{Client, Endpoint},
+        wordings::Logged,
+    },
+    targets::{ContainerRef, Target},
     verdicts::REFUTED,
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
 use std::time::Duration;
 
+/// How long a client may wait for an answer through the Service.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for the log of a container that has exited.
+const PREVIOUS_LOG_TIMEOUT: Duration = Duration::from_secs(30);
+
 impl World {
-    /// One setting of the first master. Other masters count as not asked.
+    /// Returns a setting of the first master. Any other masters are recorded as not asked.
     pub(crate) async fn setting(&mut self, name: &str) -> Step<String> {
         let master = self.first_master().await?;
-        self.setting_of(&master, name).await?.ok_or_else(|| no_setting(name))
+        self.setting_of(&master, name).await?.ok_or_else(|| unknown_setting(name))
     }
 }
 
-/// Waits until a number in the master's `INFO` fits.
+/// Waits until `accepts` is true for the numeric field `name` of the master's `INFO`.
 pub(crate) async fn await_info(
     world: &mut World,
     limit: Duration,
-    what: &str,
+    description: &str,
     name: &str,
-    fits: impl Fn(u64) -> bool,
+    accepts: impl Fn(u64) -> bool,
 ) -> Step {
-    let (endpoint, client) = (world.endpoint(0).await?, world.client().await?);
+    let endpoint = world.endpoint(0).await?;
+    let client = world.client().await?;
+
     let poll = || async {
-        let reply = client.command(&endpoint, &["INFO"]).await?;
-        let info = reply
-            .text()
-            .ok_or_else(|| Failure::broken(format!("INFO is answered with {reply}")))?;
-        let number = replies::field(&info, name).and_then(|number| number.parse().ok());
-        let number = number.ok_or_else(|| match replies::field(&info, "aof_enabled") {
-            Some("0") if name.starts_with("aof_") => Failure::absent("the append-only file is off"),
-            _ => Failure::broken(format!("INFO has no {name}")),
-        })?;
-        Ok(if fits(number) { Look::Ready(()) } else { Look::NotYet(format!("{name} is {number}")) })
+        let number = read_info_number(&client, &endpoint, name).await?;
+        if accepts(number) {
+            Ok(Look::Ready(()))
+        } else {
+            Ok(Look::NotYet(format!("{name} is {number}")))
+        }
     };
-    Until::within(limit).met(what, poll).await
+    Until::within(limit).met(description, poll).await
 }
 
-/// Fails with every master whose setting does not fit.
-async fn each_master_has(world: &mut World, name: &str, fits: impl Fn(&str) -> bool) -> Step {
-    let (masters, mut seen, mut places) = (world.every_master().await?, Vec::new(), Vec::new());
+async fn read_info_number(client: &Client, endpoint: &Endpoint, name: &str) -> Step<u64> {
+    let reply = client.command(endpoint, &["INFO"]).await?;
+    let Some(info) = reply.text() else {
+        return Err(Failure::broken(format!("INFO is answered with {reply}")));
+    };
+
+    if let Some(number) = replies::field(&info, name).and_then(|text| text.parse().ok()) {
+        return Ok(number);
+    }
+    if name.starts_with("aof_") && replies::field(&info, "aof_enabled") == Some("0") {
+        return Err(Failure::absent("the append-only file is off"));
+    }
+    Err(Failure::broken(format!("INFO has no {name}")))
+}
+
+/// Checks a setting on every master. The failure lists each value that `accepts` rejects.
+async fn check_setting_of_masters(
+    world: &mut World,
+    name: &str,
+    accepts: impl Fn(&str) -> bool,
+) -> Step {
+    let masters = world.every_master().await?;
+    let mut wrong_values = Vec::new();
+    let mut places = Vec::new();
     for master in &masters {
-        let value = world.setting_of(master, name).await?.ok_or_else(|| no_setting(name))?;
-        if !fits(&value) {
-            seen.push(format!("{value:?}{}", master.among(&masters)));
+        let value = world.setting_of(master, name).await?.ok_or_else(|| unknown_setting(name))?;
+        if !accepts(&value) {
+            wrong_values.push(format!("{value:?}{}", master.among(&masters)));
             places.push(master.place_of_setting(name));
         }
     }
-    if seen.is_empty() {
+
+    if wrong_values.is_empty() {
         return Ok(());
     }
-    Err(Failure::violated(format!("{name} is {}", seen.join(", ")))
+    Err(Failure::violated(format!("{name} is {}", wrong_values.join(", ")))
         .pointing_to(places.first().cloned())
         .standing_at(places))
 }
 
-fn no_setting(name: &str) -> Failure {
+fn unknown_setting(name: &str) -> Failure {
     Failure::violated(format!("Redis knows no setting {name}"))
 }
 
@@ -95,10 +126,12 @@ declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten, Names(1, "Redis"
 /// service.
 #[given(expr = "Redis {string} runs")]
 async fn this_redis_runs(world: &mut World, name: String) -> Step {
-    let (set, roles) = (world.stage.take_set(".").await?, world.stage.roles()?);
+    let set = world.stage.take_set(".").await?;
+    let roles = world.stage.roles()?;
     let chosen = names::redis(&set, &roles, &name)?.key();
     world.stage.case.redis =
         roles.redis.iter().position(|redis| redis.server.id.workload == chosen);
+
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await
 }
@@ -118,26 +151,30 @@ async fn the_manifests_are_applied(world: &mut World) -> Step {
 async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
     let run = world.run().await?;
     let Some(service) = run.service().await? else {
-        let (port, workload) =
-            (run.deployment.endpoint(&run.master())?.port, &run.plan.redis.server.id.workload);
-        let seen = format!(
-            "no Service leads to port {port} of {workload}: its selector or its target port leads \
-             elsewhere"
-        );
-        let service = crate::manifest::ObjectKey { kind: "Service".into(), ..workload.clone() };
-        return Err(Failure::violated(seen)
-            .titled(&format!("no Service leads to port {port} of {workload}"))
-            .standing_at(
-                world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort"),
-            )
-            .fixed_by(format!(
-                "Give Redis a Service whose `selector` matches its pods and whose `targetPort` is \
-                 {port}."
-            )));
+        let port = run.deployment.endpoint(&run.master())?.port;
+        return Err(missing_service(world, &run.plan.redis.server.id.workload, port));
     };
-    world.service_answers(&run, Duration::from_secs(10)).await?;
+
+    world.service_answers(&run, SERVICE_TIMEOUT).await?;
     world.stage.note(format!("clients reach Redis at {}:{}", service.host, service.port));
     Ok(())
+}
+
+fn missing_service(world: &World, workload: &ObjectKey, port: u16) -> Failure {
+    let message = format!(
+        "no Service leads to port {port} of {workload}: its selector or its target port leads \
+         elsewhere"
+    );
+    let service = ObjectKey { kind: "Service".into(), ..workload.clone() };
+    let place = world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort");
+
+    Failure::violated(message)
+        .titled(&format!("no Service leads to port {port} of {workload}"))
+        .standing_at(place)
+        .fixed_by(format!(
+            "Give Redis a Service whose `selector` matches its pods and whose `targetPort` is \
+             {port}."
+        ))
 }
 
 declare!(the_directory_lies_on_the_claim: Names(1, "claim"));
@@ -146,38 +183,45 @@ declare!(the_directory_lies_on_the_claim: Names(1, "claim"));
 #[then(expr = "the data directory of the running Redis is on the claim {string}")]
 async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> Step {
     let directory = world.setting("dir").await?;
-    on_claim(world, &directory, &claim).await
+    require_on_claim(world, &directory, &claim).await
 }
 
-/// Whether a path of the running Redis container lies on the claim, by the live pod's own mounts.
-async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
-    let (pod, redis) = (world.stage.redis_pod().await?, world.stage.redis()?);
+/// Fails unless the running Redis pod mounts the PersistentVolumeClaim at `directory` or above it.
+async fn require_on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
+    let pod = world.stage.redis_pod().await?;
+    let redis = world.stage.redis()?;
     let set = world.stage.set()?;
-    // A volume of Compose has another name as a claim.
-    let name = set
+
+    // A Compose volume has a different name once it is converted to a claim.
+    let name_in_manifests = set
         .of_kind("PersistentVolumeClaim")
         .find(|object| object.is_called(claim))
         .map_or(claim, Object::name);
-    let of_template = format!("{claim}-{}", json::text(&pod, "/metadata/name"));
-    let seen = match volume_at(&pod, &redis.container, directory) {
-        Some(volume) if volume["persistentVolumeClaim"]["claimName"] == of_template => {
-            return Ok(());
-        }
-        Some(volume) if volume["persistentVolumeClaim"]["claimName"] == name => return Ok(()),
+    // A StatefulSet appends the pod's name to that of the claim template.
+    let name_from_template = format!("{claim}-{}", json::text(&pod, "/metadata/name"));
+
+    let message = match volume_at(&pod, &redis.container, directory) {
         Some(volume) => {
+            let mounted_claim = &volume["persistentVolumeClaim"]["claimName"];
+            if *mounted_claim == name_from_template || *mounted_claim == name_in_manifests {
+                return Ok(());
+            }
             format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name"))
         }
         None => format!("Redis saves in {directory}, where no volume is mounted"),
     };
-    let failure = Failure::violated(seen)
-        .titled(&format!("the directory in which Redis saves is not on the claim {claim}"));
-    let is_unmounted =
+
+    let dir_is_unmounted =
         redis.role.data.mount.is_empty() && redis.role.server.config.setting("dir").is_some();
-    let failure = failure.pointing_to(if is_unmounted {
+    let place = if dir_is_unmounted {
         world.stage.place_of_setting(&["dir"])
     } else {
         world.stage.place_of_data()
-    });
+    };
+    let failure = Failure::violated(message)
+        .titled(&format!("the directory in which Redis saves is not on the claim {claim}"))
+        .pointing_to(place);
+
     if redis.role.data.volume.outlives_the_pod() {
         return Err(failure);
     }
@@ -192,62 +236,71 @@ declare!(the_append_only_files_lie_on_the_claim: Names(1, "claim"));
 async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> Step {
     let directory = world.setting("dir").await?;
     let folder = world.setting("appenddirname").await?;
-    let files = format!("{directory}/{folder}");
-    on_claim(world, &files, &claim).await?;
+    let aof_directory = format!("{directory}/{folder}");
+    require_on_claim(world, &aof_directory, &claim).await?;
+
     let container = world.stage.redis_container().await?;
-    let listed =
-        world.stage.ask(&container, &["sh", "-c", &format!("cat {files}/*.aof | wc -c")]).await?;
+    let script = format!("cat {aof_directory}/*.aof | wc -c");
+    let output = world.stage.ask(&container, &["sh", "-c", &script]).await?;
     let bytes: u64 =
-        listed.trim().parse().map_err(|_| Failure::broken(format!("wc answers {listed:?}")))?;
+        output.trim().parse().map_err(|_| Failure::broken(format!("wc answers {output:?}")))?;
+
     if bytes == 0 {
-        let failure = Failure::violated(format!(
-            "the files in {files} are empty although clients have written"
-        ))
-        .titled("the append-only files are empty although clients have written");
-        return Err(failure
+        let message =
+            format!("the files in {aof_directory} are empty although clients have written");
+        return Err(Failure::violated(message)
+            .titled("the append-only files are empty although clients have written")
             .pointing_to(world.stage.place_of_setting(&["appendonly"]))
             .needing_setting("appendonly", "yes"));
     }
-    world.stage.note(format!("{files} holds {bytes} bytes"));
+    world.stage.note(format!("{aof_directory} holds {bytes} bytes"));
     Ok(())
 }
 
-/// What the data directory of one master holds.
-struct Listing {
+/// The contents of one master's data directory.
+struct DataDirectory {
     path: String,
-    /// The path, and the master if there are several.
+    /// The path for messages, with the master's name if there are several masters.
     label: String,
+    /// The names of the files and folders in it.
     names: Vec<String>,
 }
 
-async fn data_directories(world: &mut World) -> Step<Vec<Listing>> {
-    let (masters, mut listings) = (world.every_master().await?, Vec::new());
-    for master in &masters {
-        let path = world.setting_of(master, "dir").await?.ok_or_else(|| no_setting("dir"))?;
-        let names = world
-            .stage
-            .ask(&master.container, &["ls", "-A", &path])
-            .await?
-            .lines()
-            .map(ToOwned::to_owned)
-            .collect();
-        listings.push(Listing { label: format!("{path}{}", master.among(&masters)), path, names });
+impl DataDirectory {
+    /// The failure for a directory that holds files that it should not hold.
+    fn unexpected_files(&self) -> Failure {
+        let names = self.names.join(", ");
+        Failure::violated(format!("{} holds {names}", self.label))
+            .titled(&format!("the data directory holds {names}"))
     }
-    Ok(listings)
 }
 
-/// States that a master may still write a snapshot, under this name or any, unless it is known to
-/// have no save rule.
-async fn a_snapshot_may_follow(world: &mut World, name: Option<&str>) -> Step {
+/// Lists the data directory of each master.
+async fn data_directories(world: &mut World) -> Step<Vec<DataDirectory>> {
+    let masters = world.every_master().await?;
+    let mut directories = Vec::new();
+    for master in &masters {
+        let path = world.setting_of(master, "dir").await?.ok_or_else(|| unknown_setting("dir"))?;
+        let listing = world.stage.ask(&master.container, &["ls", "-A", &path]).await?;
+        let names = listing.lines().map(ToOwned::to_owned).collect();
+        let label = format!("{path}{}", master.among(&masters));
+        directories.push(DataDirectory { path, label, names });
+    }
+    Ok(directories)
+}
+
+/// Records that a master may still write a snapshot, unless it is known to have no `save` rule.
+/// With a `name`, only a snapshot file of that name counts.
+async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> Step {
     for master in world.every_master().await? {
-        let never_saves =
-            matches!(world.setting_of(&master, "save").await, Ok(Some(rules)) if rules.is_empty());
-        let file = world
-            .setting_of(&master, "dbfilename")
-            .await
-            .unwrap_or_default()
-            .unwrap_or_else(|| "dump.rdb".into());
-        if !never_saves && name.is_none_or(|name| name == file) {
+        let save_rules = world.setting_of(&master, "save").await;
+        let never_saves = matches!(save_rules, Ok(Some(rules)) if rules.is_empty());
+        let snapshot_file = match world.setting_of(&master, "dbfilename").await {
+            Ok(Some(file)) => file,
+            Ok(None) | Err(_) => "dump.rdb".to_owned(),
+        };
+
+        if !never_saves && name.is_none_or(|name| name == snapshot_file) {
             world.not_asked(
                 "a later snapshot".into(),
                 "may still be written: the setting `save` is not \"\"",
@@ -261,28 +314,30 @@ async fn a_snapshot_may_follow(world: &mut World, name: Option<&str>) -> Step {
 /// `dump.rdb`.
 #[then(expr = "the data directory holds {string}")]
 async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
-    let listings = data_directories(world).await?;
-    let Some(Listing { label, names, .. }) =
-        listings.iter().find(|listing| !listing.names.contains(&name))
-    else {
-        return Ok(());
-    };
-    Err(Failure::violated(format!("{label} holds {names:?} and no {name}"))
-        .titled("the data directory lacks an expected file")
-        .titled(&format!("the data directory has no {name}"))
-        .pointing_to(world.stage.place_of_setting(&["appendonly"])))
+    for DataDirectory { label, names, .. } in data_directories(world).await? {
+        if !names.contains(&name) {
+            return Err(Failure::violated(format!("{label} holds {names:?} and no {name}"))
+                .titled("the data directory lacks an expected file")
+                .titled(&format!("the data directory has no {name}"))
+                .pointing_to(world.stage.place_of_setting(&["appendonly"])));
+        }
+    }
+    Ok(())
 }
 
 /// No file or folder with this name may exist where the running Redis stores its data.
 #[then(expr = "the data directory does not hold {string}")]
 async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> Step {
-    let listings = data_directories(world).await?;
-    let similar = listings
+    let directories = data_directories(world).await?;
+
+    let similar_file = directories
         .iter()
-        .flat_map(|listing| &listing.names)
+        .flat_map(|directory| &directory.names)
         .find(|other| **other != name && is_same_kind_of_file(&name, other));
     // A built-in document is about the name itself, which changed with Redis 7.
-    if let Some(other) = similar.filter(|_| !world.stage.case.is_built_in()) {
+    if let Some(other) = similar_file
+        && !world.stage.case.is_built_in()
+    {
         caveat::add(
             world,
             format!("although it holds {other}"),
@@ -290,20 +345,17 @@ async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> St
         );
     }
 
-    match listings.iter().find(|listing| listing.names.contains(&name)) {
-        Some(Listing { label, names, .. }) => {
-            Err(Failure::violated(format!("{label} holds {}", names.join(", ")))
-                .titled(&format!("the data directory holds {}", names.join(", "))))
-        }
-        None => a_snapshot_may_follow(world, Some(&name)).await,
+    match directories.iter().find(|directory| directory.names.contains(&name)) {
+        Some(directory) => Err(directory.unexpected_files()),
+        None => note_possible_snapshot(world, Some(&name)).await,
     }
 }
 
 /// Whether both are names of an append-only file, or both of a snapshot.
 fn is_same_kind_of_file(name: &str, other: &str) -> bool {
-    let is_log = |name: &str| name.starts_with("appendonly") || name.contains("aof");
+    let is_aof = |name: &str| name.starts_with("appendonly") || name.contains("aof");
     let are_snapshots = name.ends_with(".rdb") && other.ends_with(".rdb");
-    are_snapshots || is_log(name) && is_log(other)
+    are_snapshots || (is_aof(name) && is_aof(other))
 }
 
 /// Redis must not have written any file there. Files from ConfigMaps and Secrets are ignored.
@@ -312,28 +364,27 @@ fn is_same_kind_of_file(name: &str, other: &str) -> bool {
 #[then("the data directory is empty")]
 async fn the_data_directory_is_empty(world: &mut World) -> Step {
     let redis = world.stage.redis()?;
-    for Listing { path, label, mut names } in data_directories(world).await? {
-        names.retain(|name| {
-            !is_shown(&redis.role.data, &format!("{}/{name}", path.trim_end_matches('/')))
-        });
-        if !names.is_empty() {
-            // The names show which setting wrote them.
-            let setting = if names.iter().any(|name| name.starts_with("appendonly")) {
-                "appendonly"
-            } else {
-                "save"
-            };
-            return Err(Failure::violated(format!("{label} holds {}", names.join(", ")))
-                .titled(&format!("the data directory holds {}", names.join(", ")))
-                .pointing_to(world.stage.place_of_setting(&[setting])));
+    for mut directory in data_directories(world).await? {
+        let parent = directory.path.trim_end_matches('/');
+        directory
+            .names
+            .retain(|name| !is_read_only_mount(&redis.role.data, &format!("{parent}/{name}")));
+        if directory.names.is_empty() {
+            continue;
         }
+
+        // The file names show which setting made Redis write them.
+        let has_aof = directory.names.iter().any(|name| name.starts_with("appendonly"));
+        let setting = if has_aof { "appendonly" } else { "save" };
+        let place = world.stage.place_of_setting(&[setting]);
+        return Err(directory.unexpected_files().pointing_to(place));
     }
-    a_snapshot_may_follow(world, None).await
+    note_possible_snapshot(world, None).await
 }
 
-/// Whether a path below the data directory is a file that a ConfigMap or Secret brings, or leads to
-/// one: nothing that Redis wrote.
-fn is_shown(data: &Data, path: &str) -> bool {
+/// Whether a path in the data directory is a file from a ConfigMap or Secret, or a parent of such a
+/// file. Redis did not write those.
+fn is_read_only_mount(data: &Data, path: &str) -> bool {
     data.below.iter().any(|(mount, volume)| {
         volume.is_read_only() && std::path::Path::new(mount).starts_with(path)
     })
@@ -346,91 +397,115 @@ fn is_shown(data: &Data, path: &str) -> bool {
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     // The directory is gone with the container, so only the log can show a snapshot.
     world.redis_becomes_ready(None).await?;
-    let save = world.setting("save").await?;
-    if !save.is_empty() {
-        return Err(Failure::violated(format!(
-            "save is {save:?}: at its end such a Redis saves what has changed"
-        ))
-        .titled("`save` is on, so Redis saves a snapshot when it stops"));
-    }
-    // From version 7 on, this setting forces a snapshot at shutdown.
-    let master = world.first_master().await?;
-    let at_the_end = world.setting_of(&master, "shutdown-on-sigterm").await?.unwrap_or_default();
-    if at_the_end.split_whitespace().any(|word| word == "save") {
-        let failure = Failure::violated(format!(
-            "shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save \
-             says"
-        ))
-        .titled("`shutdown-on-sigterm` makes Redis save a snapshot when it stops");
-        return Err(failure.pointing_to(world.stage.place_of_setting(&["shutdown-on-sigterm"])));
-    }
-    if world.run().await?.update_fault(|fault| fault.outlived_grace) {
+    require_no_snapshot_on_shutdown(world).await?;
+
+    let was_killed = world.run().await?.update_fault(|fault| fault.outlived_grace);
+    if was_killed {
         world.stage.note(
             "SIGTERM never reached it and it was killed, so that it saved nothing at its end",
         );
         return Ok(());
     }
-    let (level, file) = (world.setting("loglevel").await?, world.setting("logfile").await?);
-    if !matches!(level.as_str(), "notice" | "verbose" | "debug") || !file.is_empty() {
-        let by =
-            if file.is_empty() { format!("loglevel {level}") } else { format!("logfile {file}") };
-        world.not_asked(
-            "the log".into(),
-            &format!(
-                "has no shutdown message ({by}), so only the settings show that Redis saves \
-                 nothing"
-            ),
+
+    if let Some(setting) = setting_that_hides_shutdown(world).await? {
+        let reason = format!(
+            "has no shutdown message ({setting}), so only the settings show that Redis saves \
+             nothing"
         );
+        world.not_asked("the log".into(), &reason);
         return Ok(());
     }
-    let container = world.stage.redis_container().await?;
-    let pod = world.stage.redis_pod().await?;
-    let run = world.run().await?;
-    let is_new_pod = run
-        .observation
-        .borrow()
-        .before
-        .view
-        .members
-        .iter()
-        .all(|member| member.uid != json::text(&pod, "/metadata/uid"));
-    if is_new_pod && restarts(&pod, &container.container) == 0 {
-        return Err(Failure::skipped(
-            "the log of the shutdown is gone with the old pod; to keep the pod, write: When Redis \
-             is terminated",
-        ));
-    }
-    let poll = async |target: &dyn Target| {
-        Ok(target
-            .logs(&container, true)
-            .await
-            .map_or_else(|error| Look::NotYet(error.to_string()), Look::Ready))
-    };
-    let log = world
-        .stage
-        .watch(Duration::from_secs(30), "the log of the ended Redis".into(), poll)
-        .await?;
-    let log = String::from_utf8_lossy(&log);
+
+    let log = previous_log(world).await?;
     let line = shutdown_line(&log)
         .map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["save"])))?;
     world.stage.note(format!("its log ends with: {line}"));
     Ok(())
 }
 
-/// The shutdown message of a Redis that saved nothing. A log without one proves nothing.
+/// Fails if a setting makes Redis save a snapshot when it stops.
+async fn require_no_snapshot_on_shutdown(world: &mut World) -> Step {
+    let save = world.setting("save").await?;
+    if !save.is_empty() {
+        let message = format!("save is {save:?}: at its end such a Redis saves what has changed");
+        return Err(Failure::violated(message)
+            .titled("`save` is on, so Redis saves a snapshot when it stops"));
+    }
+
+    // From version 7 on, this setting forces a snapshot at shutdown.
+    let master = world.first_master().await?;
+    let on_sigterm = world.setting_of(&master, "shutdown-on-sigterm").await?.unwrap_or_default();
+    if on_sigterm.split_whitespace().any(|word| word == "save") {
+        let message = format!(
+            "shutdown-on-sigterm is {on_sigterm:?}: such a Redis saves at its end whatever save \
+             says"
+        );
+        return Err(Failure::violated(message)
+            .titled("`shutdown-on-sigterm` makes Redis save a snapshot when it stops")
+            .pointing_to(world.stage.place_of_setting(&["shutdown-on-sigterm"])));
+    }
+    Ok(())
+}
+
+/// Returns the setting, with its value, that keeps the shutdown message out of the container's log.
+/// `None` if the log has that message.
+async fn setting_that_hides_shutdown(world: &mut World) -> Step<Option<String>> {
+    let level = world.setting("loglevel").await?;
+    let file = world.setting("logfile").await?;
+
+    if !file.is_empty() {
+        return Ok(Some(format!("logfile {file}")));
+    }
+    if !matches!(level.as_str(), "notice" | "verbose" | "debug") {
+        return Ok(Some(format!("loglevel {level}")));
+    }
+    Ok(None)
+}
+
+/// Returns the log of the previous Redis container. Skips the scenario if that log was deleted with
+/// its pod.
+async fn previous_log(world: &mut World) -> Step<String> {
+    let container = world.stage.redis_container().await?;
+    let pod = world.stage.redis_pod().await?;
+    let run = world.run().await?;
+
+    let uid = json::text(&pod, "/metadata/uid");
+    let is_new_pod =
+        run.observation.borrow().before.view.members.iter().all(|member| member.uid != uid);
+    if is_new_pod && restarts(&pod, &container.container) == 0 {
+        return Err(Failure::skipped(
+            "the log of the shutdown is gone with the old pod; to keep the pod, write: When Redis \
+             is terminated",
+        ));
+    }
+
+    let poll = async |target: &dyn Target| Ok(poll_previous_log(target, &container).await);
+    world.stage.watch(PREVIOUS_LOG_TIMEOUT, "the log of the ended Redis".into(), poll).await
+}
+
+async fn poll_previous_log(target: &dyn Target, container: &ContainerRef) -> Look<String> {
+    match target.logs(container, true).await {
+        Ok(log) => Look::Ready(String::from_utf8_lossy(&log).into_owned()),
+        Err(error) => Look::NotYet(error.to_string()),
+    }
+}
+
+/// Returns the shutdown message of a Redis that saved nothing, and fails if Redis saved. A log
+/// without a shutdown message is inconclusive.
 fn shutdown_line(log: &str) -> Step<&str> {
-    let asked =
+    let shutdown =
         log.lines().rfind(|line| Logged::Sigterm.is_in(line) || Logged::ShutdownBegins.is_in(line));
-    let Some(asked) = asked else {
+    let Some(shutdown) = shutdown else {
         let last = log.lines().last().unwrap_or("it is empty");
         return Err(Failure::broken(format!(
             "the log of the ended Redis does not speak of its end: {last}"
         )));
     };
+
     match log.lines().find(|line| Logged::FinalSave.is_in(line) || Logged::Saved.is_in(line)) {
         Some(line) => Err(Failure::violated(format!("at its end Redis saved: {line}"))
             .titled("Redis saved a snapshot when it stopped")),
-        None => Ok(asked),
+        None => Ok(shutdown),
     }
 }
 
@@ -438,18 +513,18 @@ fn shutdown_line(log: &str) -> Step<&str> {
 /// Fix: Set `runAsUser: {1}`. Existing data files must be writable for that user.
 #[then(expr = "the process of Redis runs as user {int}")]
 async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
-    for (name, status) in process_statuses(world).await? {
-        let users: Vec<&str> = field(&status, "Uid:").split_whitespace().collect();
-        if users.is_empty() || users.iter().any(|found| *found != user.to_string()) {
-            return Err(Failure::violated(format!(
-                "{name} runs with the user ids {} (real, effective, saved, file system)",
-                users.join(", ")
-            ))
-            .titled(&format!(
-                "Redis runs as user {}, expected {user}",
-                users.first().copied().unwrap_or_default()
-            ))
-            .pointing_to(world.stage.place_of_field("/securityContext/runAsUser")));
+    let expected_id = user.to_string();
+    for RedisProcess { pod, status } in redis_processes(world).await? {
+        let ids: Vec<&str> = status_field(&status, "Uid:").split_whitespace().collect();
+        if ids.is_empty() || ids.iter().any(|id| *id != expected_id) {
+            let message = format!(
+                "{pod} runs with the user ids {} (real, effective, saved, file system)",
+                ids.join(", ")
+            );
+            let real_id = ids.first().copied().unwrap_or_default();
+            return Err(Failure::violated(message)
+                .titled(&format!("Redis runs as user {real_id}, expected {user}"))
+                .pointing_to(world.stage.place_of_field("/securityContext/runAsUser")));
         }
     }
     Ok(())
@@ -459,55 +534,58 @@ async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
 /// `allowPrivilegeEscalation: false` sets. Fix: Set `allowPrivilegeEscalation: false`.
 #[then("it cannot gain privileges")]
 async fn it_cannot_gain_privileges(world: &mut World) -> Step {
-    for (name, status) in process_statuses(world).await? {
-        let found = field(&status, "NoNewPrivs:");
-        if found != "1" {
-            return Err(Failure::violated(format!("NoNewPrivs is {found} in {name}"))
-                .titled(&format!("Redis can gain privileges in {name}"))
-                .pointing_to(
-                    world.stage.place_of_field("/securityContext/allowPrivilegeEscalation"),
-                ));
+    for RedisProcess { pod, status } in redis_processes(world).await? {
+        let flag = status_field(&status, "NoNewPrivs:");
+        if flag != "1" {
+            let place = world.stage.place_of_field("/securityContext/allowPrivilegeEscalation");
+            return Err(Failure::violated(format!("NoNewPrivs is {flag} in {pod}"))
+                .titled(&format!("Redis can gain privileges in {pod}"))
+                .pointing_to(place));
         }
     }
     Ok(())
 }
 
-/// The pod of each Redis, and the status of its process: the first one in its container, or one
-/// that a script has started.
-async fn process_statuses(world: &mut World) -> Step<Vec<(String, String)>> {
-    let mut statuses = Vec::new();
-    for (name, container) in
-        world.every_redis().await?.into_iter().map(|redis| (redis.name, redis.container))
-    {
-        // A process may exit before its status is read.
-        let all = world
-            .stage
-            .ask(&container, &["sh", "-c", "cat /proc/[0-9]*/status 2>/dev/null || true"])
-            .await?;
-        statuses.push((
-            name,
-            only_redis(&all).map_err(|why| Failure::broken(format!("{why} in {container}")))?,
-        ));
+/// The server process of one running Redis.
+struct RedisProcess {
+    pod: String,
+    /// The text of `/proc/<pid>/status`.
+    status: String,
+}
+
+/// Finds the server process of each Redis. It is either the first process of its container, or one
+/// that a start script has started.
+async fn redis_processes(world: &mut World) -> Step<Vec<RedisProcess>> {
+    // A process may exit before its status is read.
+    const PRINT_STATUSES: &str = "cat /proc/[0-9]*/status 2>/dev/null || true";
+
+    let mut processes = Vec::new();
+    for redis in world.every_redis().await? {
+        let container = &redis.container;
+        let statuses = world.stage.ask(container, &["sh", "-c", PRINT_STATUSES]).await?;
+        let status = find_server_status(&statuses)
+            .map_err(|reason| Failure::broken(format!("{reason} in {container}")))?;
+        processes.push(RedisProcess { pod: redis.name, status });
     }
-    Ok(statuses)
+    Ok(processes)
 }
 
-/// The one status of a Redis server among those of all processes.
-fn only_redis(all: &str) -> Result<String, String> {
-    let statuses = || {
-        all.split("Name:\t")
-            .skip(1)
-            .map(|status| (status.lines().next().unwrap_or_default(), status))
-    };
-    // While it saves, Redis has a child with the same name. The first one is the server.
-    let server = statuses().find(|(name, _)| products::is_redis_with(name, "-server"));
-    let names = || statuses().map(|(name, _)| name).collect::<Vec<_>>().join(", ");
-    server
-        .map(|(_, status)| status.to_owned())
-        .ok_or_else(|| format!("no process is a Redis server, there are {}", names()))
+/// Picks the status of the Redis server from the concatenated statuses of all processes.
+fn find_server_status(statuses: &str) -> Result<String, String> {
+    let mut other_names = Vec::new();
+    for status in statuses.split("Name:\t").skip(1) {
+        let name = status.lines().next().unwrap_or_default();
+        // While it saves, Redis has a child with the same name. The first one is the server.
+        if products::is_redis_with(name, "-server") {
+            return Ok(status.to_owned());
+        }
+        other_names.push(name);
+    }
+    Err(format!("no process is a Redis server, there are {}", other_names.join(", ")))
 }
 
-fn field<'text>(status: &'text str, name: &str) -> &'text str {
+/// Returns the value of a field of a process status, or an empty text if there is no such field.
+fn status_field<'text>(status: &'text str, name: &str) -> &'text str {
     status.lines().find_map(|line| line.strip_prefix(name)).map_or("", str::trim)
 }
 
@@ -522,11 +600,9 @@ async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
 /// Connects from another pod to the address that an earlier step read from a Secret.
 #[then("PING from a client pod to that address is answered with PONG")]
 async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
-    let address = world
-        .data
-        .address
-        .clone()
-        .ok_or_else(|| Failure::broken("no earlier step named an address"))?;
+    let Some(address) = &world.data.address else {
+        return Err(Failure::broken("no earlier step named an address"));
+    };
     let endpoint: Endpoint = address.parse().map_err(|error| {
         Failure::violated(format!("the address is none: {error}"))
             .titled("the address of Redis is not valid")
@@ -537,35 +613,35 @@ async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
 async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
     let client = world.client().await?;
     let reply = client.command(endpoint, &["PING"]).await?;
-    let place = world.stage.place_around(
-        |redis| redis.role.server.services.iter().map(|port| port.key.clone()).collect(),
-        "/metadata/name",
-    );
-    let failure = Failure::violated(format!(
-        "PING to {}:{} is answered with {reply}",
-        endpoint.host, endpoint.port
-    ))
-    .titled(&format!("PING to {}:{} gets no PONG", endpoint.host, endpoint.port));
     if reply.is_pong() {
         return Ok(());
     }
-    let failure = failure.pointing_to(place);
-    let host = &endpoint.host;
-    let is_unknown = !host.contains(['.', ':'])
+
+    let Endpoint { host, port, .. } = endpoint;
+    let place = world.stage.place_around(
+        |redis| redis.role.server.services.iter().map(|service| service.key.clone()).collect(),
+        "/metadata/name",
+    );
+    let failure = Failure::violated(format!("PING to {host}:{port} is answered with {reply}"))
+        .titled(&format!("PING to {host}:{port} gets no PONG"))
+        .pointing_to(place);
+
+    let is_bare_name = !host.contains(['.', ':']);
+    let is_unknown_service = is_bare_name
         && world.stage.written()?.of_kind("Service").all(|service| !service.is_called(host));
-    if !is_unknown {
-        return Err(failure);
+    if is_unknown_service {
+        return Err(failure
+            .titled(&format!("PING gets no PONG: no Service is named {host}"))
+            .fixed_by(format!("Give Redis a Service named {host}.")));
     }
-    Err(failure
-        .titled(&format!("PING gets no PONG: no Service is named {host}"))
-        .fixed_by(format!("Give Redis a Service named {host}.")))
+    Err(failure)
 }
 
 /// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it
 /// must start instead.
 #[then("Redis does not start for lack of permission, unless it runs as root or has an fsGroup")]
 async fn redis_may_not_write(world: &mut World) -> Step {
-    if may_write_to_a_volume_of_roots(world)? {
+    if can_write_to_root_owned_volume(world)? {
         world.redis_becomes_ready(None).await?;
         world.stage.note(
             "the document's change alone is enough here: root or a group of the pod may write to \
@@ -573,16 +649,14 @@ async fn redis_may_not_write(world: &mut World) -> Step {
         );
         return Ok(());
     }
-    // A Redis with a log file of its own shows no reason.
-    let has_log_file = world
-        .stage
-        .redis()?
-        .role
-        .server
-        .config
-        .value("logfile")
-        .is_some_and(|file| !file.is_empty());
-    settings::redis_ends_with(world, if has_log_file { "" } else { "Permission denied" }).await?;
+
+    // With a log file of its own, Redis prints no reason to the container's log.
+    let redis = world.stage.redis()?;
+    let has_log_file =
+        redis.role.server.config.value("logfile").is_some_and(|file| !file.is_empty());
+    let expected_text = if has_log_file { "" } else { "Permission denied" };
+    settings::redis_ends_with(world, expected_text).await?;
+
     world.stage.note(format!(
         "{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a \
          new volume"
@@ -598,19 +672,21 @@ async fn this_refutes_the_document(world: &mut World, finding: String) -> Step {
     Ok(())
 }
 
-/// Whether a volume whose directory belongs to root can be written: by root itself, or by the pod's
-/// group for volumes.
-fn may_write_to_a_volume_of_roots(world: &World) -> Step<bool> {
-    let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
-    let pod = format!("{}/spec/securityContext", redis.template);
-    let of_pod =
-        |field: &str| object.json.pointer(&format!("{pod}/{field}")).and_then(Value::as_u64);
-    let own = object
-        .json
-        .pointer(&format!("{}/securityContext/runAsUser", redis.container_pointer()))
-        .and_then(Value::as_u64);
-    let user = own.or_else(|| of_pod("runAsUser"));
-    Ok(of_pod("fsGroup").is_some() || user.is_none_or(|user| user == 0))
+/// Whether Redis can write to a volume that belongs to root, because it runs as root or because its
+/// pod has an `fsGroup`.
+fn can_write_to_root_owned_volume(world: &World) -> Step<bool> {
+    let object = world.stage.redis_object()?;
+    let redis = world.stage.redis()?;
+    let number_at = |pointer: &str| object.json.pointer(pointer).and_then(Value::as_u64);
+
+    let pod_context = format!("{}/spec/securityContext", redis.template);
+    let fs_group = number_at(&format!("{pod_context}/fsGroup"));
+    let pod_user = number_at(&format!("{pod_context}/runAsUser"));
+    let container_user =
+        number_at(&format!("{}/securityContext/runAsUser", redis.container_pointer()));
+
+    let runs_as_root = container_user.or(pod_user).is_none_or(|user| user == 0);
+    Ok(fs_group.is_some() || runs_as_root)
 }
 
 #[cfg(test)]
@@ -623,12 +699,12 @@ mod tests {
 
     #[test]
     fn redis_is_found_beside_the_shell_that_started_it() {
-        let found = only_redis(&format!("{SHELL}{SERVER}")).expect("there is one");
+        let found = find_server_status(&format!("{SHELL}{SERVER}")).expect("there is one");
         assert_eq!(
-            (field(&found, "Uid:"), field(&found, "NoNewPrivs:")),
+            (status_field(&found, "Uid:"), status_field(&found, "NoNewPrivs:")),
             ("999\t999\t999\t999", "1")
         );
-        let without = only_redis(SHELL).expect_err("there is none");
+        let without = find_server_status(SHELL).expect_err("there is none");
         assert!(without.contains("sh"), "{without}");
     }
 
@@ -661,9 +737,14 @@ mod tests {
     fn a_file_of_a_config_map_is_nothing_that_redis_wrote() {
         let set = crate::manifest::ManifestSet::parse(CONFIGURED, "a.yaml").expect("manifests");
         let data = crate::manifest::Roles::of(&set).redis.remove(0).data;
-        assert!(is_shown(&data, "/data/redis.conf") && is_shown(&data, "/data/sub"));
-        assert!(!is_shown(&data, "/data/dump.rdb") && !is_shown(&data, "/data/redis.con"));
-        assert!(!is_shown(&data, "/data/own"), "an emptyDir can be written to");
+        assert!(
+            is_read_only_mount(&data, "/data/redis.conf") && is_read_only_mount(&data, "/data/sub")
+        );
+        assert!(
+            !is_read_only_mount(&data, "/data/dump.rdb")
+                && !is_read_only_mount(&data, "/data/redis.con")
+        );
+        assert!(!is_read_only_mount(&data, "/data/own"), "an emptyDir can be written to");
     }
 
     const CONFIGURED: &str = "apiVersion: v1

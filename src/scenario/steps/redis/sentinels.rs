@@ -14,7 +14,7 @@ use crate::{
         replies,
         run::{Goal, Run},
         traffic::Ledger,
-        view::{Monitor, Topology},
+        view::{Monitor, Topology, View},
     },
     targets::image::Programs,
 };
@@ -23,30 +23,38 @@ use std::{rc::Rc, time::Duration};
 
 const NO_SENTINEL: &str = "no container runs Sentinel";
 
-/// A Sentinel publishes itself every two seconds, and asks the master for its replicas every ten;
-/// each may just have done so. Source:
+/// How long Sentinels may take to discover all members. A Sentinel announces itself every two
+/// seconds, and asks the master for its replicas every ten; it may just have done either. Source:
 /// <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinels-and-replicas-auto-discovery>.
-const SEARCH: Duration = Duration::from_secs(2 * (2 + 10));
+const DISCOVERY_TIME: Duration = Duration::from_secs(2 * (2 + 10));
+/// How often the members are counted while waiting.
+const COUNT_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often replication offsets are compared while waiting.
+const OFFSET_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What the Sentinels reported of the master before any fault. Steps about Sentinels start with
-/// this.
+/// Returns the first Sentinel's report about the master, from before any fault. Steps about
+/// Sentinels call this first, because it fails if no Sentinel monitors a master.
 pub(in crate::scenario::steps) async fn monitor(world: &mut World) -> Step<Monitor> {
     let roles = world.stage.roles()?;
-    let sentinel = &roles.sentinels.first().ok_or_else(|| Failure::absent(NO_SENTINEL))?.server.id;
+    let Some(sentinel) = roles.sentinels.first() else {
+        return Err(Failure::absent(NO_SENTINEL));
+    };
+    let id = &sentinel.server.id;
+
     let run = world.run().await?;
-    if let Some(without) = run.plan.applied.left_out(&sentinel.workload, &sentinel.name) {
-        return Err(missing_image(without, "redis-sentinel"));
+    if let Some(left_out) = run.plan.applied.left_out(&id.workload, &id.name) {
+        return Err(missing_image(left_out, "redis-sentinel"));
     }
+
     let before = run.observation.borrow().before.clone();
-    let monitor = before.view.monitors().next().map(|(_, monitor)| monitor.clone());
-    match monitor {
-        Some(monitor) => Ok(monitor),
-        None => Err(diagnose::unhealthy(world, &run, "no Sentinel monitors a master", before)
-            .await
-            .pointing_to(Some(sentinel.place.clone()))),
+    if let Some((_, monitor)) = before.view.monitors().next() {
+        return Ok(monitor.clone());
     }
+    let failure = diagnose::unhealthy(world, &run, "no Sentinel monitors a master", before).await;
+    Err(failure.pointing_to(Some(id.place.clone())))
 }
 
+/// Returns the Sentinels' `down-after-milliseconds`.
 pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> Step<Duration> {
     Ok(Duration::from_millis(monitor(world).await?.down_after_ms))
 }
@@ -55,104 +63,124 @@ pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> St
 /// that are gone.
 pub(in crate::scenario::steps) async fn agreed(world: &mut World) -> Step<Rc<Run>> {
     let down_after = down_after_time(world).await?;
-    agreed_after(world, down_after).await
+    await_agreement(world, down_after).await
 }
 
-/// Whether the steps expect Sentinels.
-fn is_watched(world: &World) -> Step<bool> {
-    // The built-in documents promise Sentinels, so a set without them must not pass. A team may run
-    // plain replicas.
+fn expects_sentinels(world: &World) -> Step<bool> {
+    // The built-in documents guarantee Sentinels, so a set without them must not pass. A team may
+    // run plain replicas.
     Ok(world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty())
 }
 
 /// Waits until the pods have started and agree on their masters, with or without Sentinels.
 pub(in crate::scenario::steps) async fn settled(world: &mut World) -> Step<Rc<Run>> {
-    if is_watched(world)? { agreed(world).await } else { agreed_after(world, Duration::ZERO).await }
+    if expects_sentinels(world)? {
+        agreed(world).await
+    } else {
+        await_agreement(world, Duration::ZERO).await
+    }
 }
 
-/// The same, where a lost master is missed after `down_after`.
-async fn agreed_after(world: &mut World, down_after: Duration) -> Step<Rc<Run>> {
-    let limit = world.stage.start_limit()? + down_after + SEARCH;
+/// Waits until the pods agree on their masters. The timeout includes `down_after`, the time that it
+/// takes to notice a lost master.
+async fn await_agreement(world: &mut World, down_after: Duration) -> Step<Rc<Run>> {
+    let limit = world.stage.start_limit()? + down_after + DISCOVERY_TIME;
     let run = world.run().await?;
-    // Without a fault, the start has had that time.
-    let settling = run.await_goal(Goal::Agreed, run.has_faults().then_some(limit)).await?;
-    world.is_settled(&run, "the servers do not agree on one master", settling).await.map(|()| run)
+
+    // Without a fault, the pods have already had that time during the start.
+    let limit = run.has_faults().then_some(limit);
+    let settling = run.await_goal(Goal::Agreed, limit).await?;
+    world.is_settled(&run, "the servers do not agree on one master", settling).await?;
+    Ok(run)
 }
 
-/// The same, and each Sentinel counts exactly the members that there are.
-async fn all_agree(world: &mut World) -> Step<Rc<Run>> {
+/// Waits until the pods agree on one master, and each Sentinel counts exactly the replicas and
+/// Sentinels that exist.
+async fn await_exact_member_counts(world: &mut World) -> Step<Rc<Run>> {
     let run = agreed(world).await?;
-    let others = |are_sentinels| (run.expected_pods(are_sentinels) as u64).saturating_sub(1);
-    let poll = || async {
-        let view = run.poll().await?;
-        let wrong = view.monitors().find(|(_, monitor)| {
-            (monitor.replicas, monitor.other_sentinels) != (others(false), others(true))
-        });
-        Ok(wrong.map_or(Look::Ready(()), |(member, Monitor { replicas, other_sentinels, .. })| {
-            Look::NotYet(format!(
-                "the Sentinel of {} counts {replicas} replicas and {other_sentinels} other \
-                 Sentinels",
-                member.pod
-            ))
-        }))
-    };
-    let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(250));
-    let counted =
-        wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
-    let Err(late) = counted else { return Ok(run) };
-    let failure = late
+
+    let outcome = Until::within(world.stage.default_timeout())
+        .every(COUNT_POLL_INTERVAL)
+        .met("each Sentinel to count the members that there are", || poll_member_counts(&run))
+        .await;
+    let Err(failure) = outcome else { return Ok(run) };
+
+    let failure = failure
         .titled("a Sentinel counts other replicas or Sentinels than there are")
         .standing_at(world.stage.place_of_monitor());
     Err(diagnose::miscounted(world, &run, failure).await)
 }
 
-/// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off
-/// counts as linked before that.
+async fn poll_member_counts(run: &Run) -> Step<Look<()>> {
+    let view = run.poll().await?;
+    let expected_replicas = (run.expected_pods(false) as u64).saturating_sub(1);
+    let expected_other_sentinels = (run.expected_pods(true) as u64).saturating_sub(1);
+
+    for (member, monitor) in view.monitors() {
+        let Monitor { replicas, other_sentinels, .. } = monitor;
+        if *replicas != expected_replicas || *other_sentinels != expected_other_sentinels {
+            return Ok(Look::NotYet(format!(
+                "the Sentinel of {} counts {replicas} replicas and {other_sentinels} other \
+                 Sentinels",
+                member.pod
+            )));
+        }
+    }
+    Ok(Look::Ready(()))
+}
+
+/// Checks that each Redis has every acknowledged write of the ledger.
 pub(in crate::scenario::steps) async fn each_has(
     world: &mut World,
     run: &Run,
     ledger: &Ledger,
 ) -> Step {
-    let written = run.poll().await?.masters().map(|(_, master)| master.offset).max().unwrap_or(0);
-    let poll = || async {
-        let view = run.poll().await?;
-        let caught_up = view.redis().filter(|(_, redis)| redis.offset >= written).count();
-        Ok(if caught_up >= run.expected_pods(false) {
-            Look::Ready(())
-        } else {
-            Look::NotYet(view.to_string())
-        })
-    };
-    let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(100));
-    if let Err(late) =
-        wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await
-    {
-        return Err(diagnose::not_in_sync(world, run, late).await);
-    }
-    let all = world.every_redis().await?;
+    // A replica that was cut off reports its link as up before it has caught up.
+    await_replication(world, run).await?;
+
+    let instances = world.every_redis().await?;
     let mut failures = Vec::new();
-    for redis in &all {
-        let comparison = world
-            .engine
-            .compared
-            .insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
+    for redis in &instances {
+        let comparison = run.deployment.client.compare(ledger, &redis.endpoint).await?;
+        let comparison = world.engine.compared.insert(comparison);
         if !comparison.is_whole() {
-            failures.push(
-                Failure::violated(format!(
-                    "{} does not have what clients wrote: {comparison}",
-                    redis.name
-                ))
-                .titled(&format!("on {}, {}", redis.name, comparison.summary())),
-            );
+            let message = format!("{} does not have what clients wrote: {comparison}", redis.name);
+            let title = format!("on {}, {}", redis.name, comparison.summary());
+            failures.push(Failure::violated(message).titled(&title));
         }
     }
     Failure::all(failures)?;
+
     world.stage.note(format!(
         "each of {} Redis has all {} acknowledged writes",
-        all.len(),
+        instances.len(),
         ledger.acknowledged()
     ));
     Box::pin(later_loss::qualify_deletions(world)).await
+}
+
+/// Waits until every Redis has reached the master's current replication offset.
+async fn await_replication(world: &mut World, run: &Run) -> Step {
+    let offset = run.poll().await?.masters().map(|(_, master)| master.offset).max().unwrap_or(0);
+
+    let outcome = Until::within(world.stage.default_timeout())
+        .every(OFFSET_POLL_INTERVAL)
+        .met(format!("the replicas to reach offset {offset}"), || poll_offsets(run, offset))
+        .await;
+    match outcome {
+        Ok(()) => Ok(()),
+        Err(failure) => Err(diagnose::not_in_sync(world, run, failure).await),
+    }
+}
+
+async fn poll_offsets(run: &Run, offset: u64) -> Step<Look<()>> {
+    let view = run.poll().await?;
+    let caught_up = view.redis().filter(|(_, redis)| redis.offset >= offset).count();
+    if caught_up >= run.expected_pods(false) {
+        Ok(Look::Ready(()))
+    } else {
+        Ok(Look::NotYet(view.to_string()))
+    }
 }
 
 declare!(one_is_master: IgnoresData);
@@ -161,8 +189,8 @@ declare!(one_is_master: IgnoresData);
 #[given(expr = "there is one master with {int} replicas")]
 #[then(expr = "there is one master with {int} replicas")]
 async fn one_is_master(world: &mut World, replicas: u64) -> Step {
-    let is_watched = is_watched(world)?;
-    let down_after = if is_watched { down_after_time(world).await? } else { Duration::ZERO };
+    let has_sentinels = expects_sentinels(world)?;
+    let down_after = if has_sentinels { down_after_time(world).await? } else { Duration::ZERO };
     if world.run().await?.view().topology() == Topology::Cluster {
         let instead =
             "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
@@ -170,32 +198,48 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
             "a Redis Cluster has a master for each shard; {instead}"
         )));
     }
-    let asked = world.run().await?.expected_pods(false) as u64;
-    if asked != replicas + 1 {
-        let place = world.stage.redis_object()?.place_of("/spec/replicas");
-        return Err(Failure::violated_at(place, format!("{asked} Redis are asked for"))
-            .titled(&format!("the manifests ask for {asked} Redis pods, expected {}", replicas + 1))
-            .fixed_by(format!("Run {} Redis pods: set `replicas`.", replicas + 1)));
-    }
-    let run = agreed_after(world, down_after).await?;
-    // Without Sentinels, masters that do not know each other are no fault by themselves.
-    let poll = || async {
-        let view = run.poll().await?;
-        let followers: Vec<u64> =
-            view.masters().map(|(master, _)| view.replicas_of(master).count() as u64).collect();
-        Ok(if followers == [replicas] { Look::Ready(view) } else { Look::NotYet(view.to_string()) })
-    };
-    let wait = Until::within(SEARCH).every(Duration::from_millis(250));
-    let counted = if is_watched {
-        Ok(run.view())
+    require_redis_pods(world, replicas + 1).await?;
+
+    let run = await_agreement(world, down_after).await?;
+    let view = if has_sentinels {
+        run.view()
     } else {
-        wait.met::<_, Failure, _>(format!("one master with {replicas} replicas"), poll).await
+        // Without Sentinels, the wait above also accepts masters that do not know each other.
+        let outcome = Until::within(DISCOVERY_TIME)
+            .every(COUNT_POLL_INTERVAL)
+            .met(format!("one master with {replicas} replicas"), || poll_replicas(&run, replicas))
+            .await;
+        outcome.map_err(|failure| {
+            failure.pointing_to(world.stage.place_of_setting(&["replicaof", "slaveof"]))
+        })?
     };
-    let seen = counted.map_err(|late| {
-        late.pointing_to(world.stage.place_of_setting(&["replicaof", "slaveof"]))
-    })?;
-    world.stage.note(seen.to_string());
+    world.stage.note(view.to_string());
     Ok(())
+}
+
+/// Fails unless the manifests ask for exactly this many Redis pods.
+async fn require_redis_pods(world: &mut World, expected: u64) -> Step {
+    let requested = world.run().await?.expected_pods(false) as u64;
+    if requested == expected {
+        return Ok(());
+    }
+
+    let place = world.stage.redis_object()?.place_of("/spec/replicas");
+    Err(Failure::violated_at(place, format!("{requested} Redis are asked for"))
+        .titled(&format!("the manifests ask for {requested} Redis pods, expected {expected}"))
+        .fixed_by(format!("Run {expected} Redis pods: set `replicas`.")))
+}
+
+/// Ready once there is a single master and it has this many replicas.
+async fn poll_replicas(run: &Run, replicas: u64) -> Step<Look<View>> {
+    let view = run.poll().await?;
+    let replicas_per_master: Vec<u64> =
+        view.masters().map(|(master, _)| view.replicas_of(master).count() as u64).collect();
+    if replicas_per_master == [replicas] {
+        Ok(Look::Ready(view))
+    } else {
+        Ok(Look::NotYet(view.to_string()))
+    }
 }
 
 declare!(every_sentinel_names_the_same: IgnoresData);
@@ -203,7 +247,8 @@ declare!(every_sentinel_names_the_same: IgnoresData);
 /// Sentinels.
 #[then("all Sentinels agree on the master and know each other")]
 async fn every_sentinel_names_the_same(world: &mut World) -> Step {
-    all_agree(world).await.map(drop)
+    await_exact_member_counts(world).await?;
+    Ok(())
 }
 
 declare!(master_and_replicas_have_every_write: ChecksWrites);
@@ -229,6 +274,7 @@ async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
         }
         world.warn(failure)?;
     }
+
     world.premise(Premise::AtLeastOne("replica"), run.expected_pods(false) > 1);
     each_has(world, &run, &ledger).await
 }
@@ -242,38 +288,46 @@ fn all_follow_one_master(run: &Run) -> bool {
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
 #[given(expr = "a snapshot of the master takes {int} seconds, as that of a large cache does")]
 async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
-    let keys = world.in_database(0, &["DBSIZE"]).await?;
-    let keys = keys
-        .as_u64()
-        .filter(|keys| *keys > 0)
-        .ok_or_else(|| Failure::broken(format!("its cache has {keys} keys")))?;
-    let delay = (seconds * 1_000_000 / keys).to_string();
-    // In microseconds for each key.
-    world.in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
+    let reply = world.in_database(0, &["DBSIZE"]).await?;
+    let Some(keys @ 1..) = reply.as_u64() else {
+        return Err(Failure::broken(format!("its cache has {reply} keys")));
+    };
+
+    let microseconds_per_key = (seconds * 1_000_000 / keys).to_string();
+    world.in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &microseconds_per_key]).await?;
+    Ok(())
 }
 
 /// The `quorum` of each Sentinel must be more than half of them, and at most all. A built-in system
 /// needs the smallest majority.
 #[then("the quorum is a majority of the Sentinels")]
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
+    let view = await_exact_member_counts(world).await?.view();
+
     let mut failures = Vec::new();
-    for (member, monitor) in all_agree(world).await?.view().monitors() {
-        let (name, quorum, all) = (&member.pod, monitor.quorum, monitor.other_sentinels + 1);
+    for (member, monitor) in view.monitors() {
+        let quorum = monitor.quorum;
+        let sentinels = monitor.other_sentinels + 1;
+        let majority = sentinels / 2 + 1;
         // The built-in documents name the smallest majority.
-        let most = if world.stage.case.is_built_in() { all / 2 + 1 } else { all };
-        if quorum <= all / 2 || quorum > most {
-            let seen = format!(
-                "the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}",
-                all / 2 + 1
-            );
-            let failure = Failure::violated(seen)
-                .titled(&format!(
-                    "the quorum is {quorum} of {all} Sentinels, and the majority is {}",
-                    all / 2 + 1
-                ))
-                .pointing_to(world.stage.place_of_monitor());
-            failures.push(failure.needing_setting("quorum", &(all / 2 + 1).to_string()));
+        let highest_allowed = if world.stage.case.is_built_in() { majority } else { sentinels };
+        if (majority..=highest_allowed).contains(&quorum) {
+            continue;
         }
+
+        let message = format!(
+            "the Sentinel of {} wants {quorum} of {sentinels} to agree, and the majority is \
+             {majority}",
+            member.pod
+        );
+        let title = format!(
+            "the quorum is {quorum} of {sentinels} Sentinels, and the majority is {majority}"
+        );
+        let failure = Failure::violated(message)
+            .titled(&title)
+            .pointing_to(world.stage.place_of_monitor())
+            .needing_setting("quorum", &majority.to_string());
+        failures.push(failure);
     }
     Failure::all(failures)
 }
@@ -283,84 +337,96 @@ async fn their_quorum_is_a_majority(world: &mut World) -> Step {
 #[then("an odd number of Sentinels watches the master")]
 async fn an_odd_number_watches(world: &mut World) -> Step {
     let sentinels = &world.stage.roles()?.sentinels;
-    let all: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
     if sentinels.is_empty() {
         return Err(Failure::absent(NO_SENTINEL));
     }
-    if !all.is_multiple_of(2) {
+
+    let count: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
+    if !count.is_multiple_of(2) {
         return Ok(());
     }
-    let place = world
-        .stage
-        .set()?
-        .get(&sentinels[0].server.id.workload)
-        .map(|workload| workload.place_of("/spec/replicas"));
-    Err(Failure::violated(format!("{all} Sentinels bear the loss of no more than one fewer would"))
-        .titled(&format!("there are {all} Sentinels, expected an odd number"))
-        .pointing_to(place))
+
+    let set = world.stage.set()?;
+    let workload = set.get(&sentinels[0].server.id.workload);
+    let message = format!("{count} Sentinels bear the loss of no more than one fewer would");
+    Err(Failure::violated(message)
+        .titled(&format!("there are {count} Sentinels, expected an odd number"))
+        .pointing_to(workload.map(|workload| workload.place_of("/spec/replicas"))))
 }
 
 /// Reads the version of every running Redis and compares it with this one, such as `7.2`.
 /// Fix: Use an image of Redis {1} or later.
 #[then(expr = "every Redis has version {string} or later")]
 async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
-    let id = world.stage.redis()?.role.server.id;
-    let image = world
-        .stage
-        .redis_object()?
-        .str_at(&format!("{}/image", id.pointer))
-        .unwrap_or_default()
-        .to_owned();
-    // A program of this machine may run in place of the image, with another version. One that the
-    // user chose is judged as it is.
-    let is_chosen = Programs::is_configured(&world.stage.case.subject.config.images, &image);
-    let applied = world.stage.applied()?;
-    let is_redis = id.image.base() == "redis";
-    let stands_in = !is_chosen
-        && (applied.stand_ins.contains(&image) || is_redis && !applied.pulled.contains(&image));
-    let tag = id.image.tag.as_deref().filter(|_| is_redis).unwrap_or_default();
-    if stands_in && is_before(tag, &wanted) {
-        return Err(Failure::violated(format!("the image is Redis {tag}"))
-            .titled(&format!("the image has Redis {tag}, which is too old"))
-            .pointing_to(world.stage.place_of_field("/image")));
-    }
-    let text = format!("{image} was not pulled, so its version is unknown");
-    let record = stands_in.then(|| Assumption::hindering(Kind::OtherVersion, &image, text));
-    let is_shown_by_tag = numbers(tag.split('-').next().unwrap_or_default()) >= numbers(&wanted);
-    if !is_shown_by_tag && applied.may_run_later_version(&image) {
-        world
-            .stage
-            .assumed
-            .extend(record.clone().map(|record| Assumption { effect: Effect::Decides, ..record }));
-    }
+    let stand_in_assumption = check_image_tag(world, &wanted)?;
+
     let mut failures = Vec::new();
     for member in world.every_redis().await? {
         let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
         let version = info.as_str().and_then(|info| replies::field(info, "redis_version"));
-        let version = version
-            .ok_or_else(|| Failure::broken(format!("{} does not report its version", member.name)))?
-            .to_owned();
-        if numbers(&version) < numbers(&wanted) {
-            let place = world.stage.place_of_field("/image");
-            failures.push(
-                Failure::violated(format!("{} is Redis {version}", member.name))
-                    .titled(&format!("{} runs Redis {version}, which is too old", member.name))
-                    .pointing_to(place)
-                    .held_against(record.clone()),
-            );
+        let Some(version) = version else {
+            return Err(Failure::broken(format!("{} does not report its version", member.name)));
+        };
+
+        if version_numbers(version) < version_numbers(&wanted) {
+            let failure = Failure::violated(format!("{} is Redis {version}", member.name))
+                .titled(&format!("{} runs Redis {version}, which is too old", member.name))
+                .pointing_to(world.stage.place_of_field("/image"))
+                .held_against(stand_in_assumption.clone());
+            failures.push(failure);
         }
         world.stage.note(format!("Redis {version}"));
     }
     Failure::all(failures)
 }
 
-/// Whether every version that the tag can mean is older: `7` means the latest 7.x.
-fn is_before(tag: &str, wanted: &str) -> bool {
-    let tag = numbers(tag.split('-').next().unwrap_or_default());
-    tag.iter().lt(numbers(wanted).iter().take(tag.len()))
+/// Judges the image by its tag if a local program runs in its place, since that program may have
+/// another version. A program that the user configured is judged by its own version instead.
+///
+/// Returns the assumption that the image's version is unknown, or `None` if the version of the
+/// running Redis counts.
+fn check_image_tag(world: &mut World, wanted: &str) -> Step<Option<Assumption>> {
+    let id = world.stage.redis()?.role.server.id;
+    let workload = world.stage.redis_object()?;
+    let image = workload.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
+
+    let is_configured = Programs::is_configured(&world.stage.case.subject.config.images, &image);
+    let applied = world.stage.applied()?;
+    let is_redis_image = id.image.base() == "redis";
+    let is_replaced =
+        applied.stand_ins.contains(&image) || (is_redis_image && !applied.pulled.contains(&image));
+    if is_configured || !is_replaced {
+        return Ok(None);
+    }
+
+    let tag = if is_redis_image { id.image.tag.as_deref().unwrap_or_default() } else { "" };
+    if is_before(tag, wanted) {
+        return Err(Failure::violated(format!("the image is Redis {tag}"))
+            .titled(&format!("the image has Redis {tag}, which is too old"))
+            .pointing_to(world.stage.place_of_field("/image")));
+    }
+
+    let text = format!("{image} was not pulled, so its version is unknown");
+    let assumption = Assumption::hindering(Kind::OtherVersion, &image, text);
+    let tag_proves_version = tag_numbers(tag) >= version_numbers(wanted);
+    if !tag_proves_version && applied.may_run_later_version(&image) {
+        world.stage.assumed.add(Assumption { effect: Effect::Decides, ..assumption.clone() });
+    }
+    Ok(Some(assumption))
 }
 
-fn numbers(version: &str) -> Vec<u64> {
+/// Whether every version that the tag can mean is older than `wanted`. `7` means the latest 7.x.
+fn is_before(tag: &str, wanted: &str) -> bool {
+    let tag = tag_numbers(tag);
+    tag.iter().lt(version_numbers(wanted).iter().take(tag.len()))
+}
+
+/// Turns the image tag `7.2-alpine` into `[7, 2]`.
+fn tag_numbers(tag: &str) -> Vec<u64> {
+    version_numbers(tag.split('-').next().unwrap_or_default())
+}
+
+fn version_numbers(version: &str) -> Vec<u64> {
     version.split('.').map_while(|part| part.parse().ok()).collect()
 }
 

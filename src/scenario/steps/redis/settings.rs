@@ -1,4 +1,8 @@
-//! Steps about settings that a document tells to put into Redis' own configuration.
+//! Steps that put settings into Redis' configuration, and steps that check its memory and snapshot
+//! settings.
+//!
+//! A step quotes lines of `redis.conf` in its doc string. They are pasted into the manifests before
+//! these are applied, and then confirmed on the running Redis.
 
 use crate::{
     base::{
@@ -9,7 +13,7 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, Step, World, caveat,
-        redis::each_master_has,
+        redis::check_setting_of_masters,
         stage::{
             Stage,
             live::{container_in, pods_of, restarts},
@@ -23,88 +27,99 @@ use cucumber::{gherkin, given, then, when};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Directives of which a later line does not replace an earlier one.
+/// Directives for which a later line adds to an earlier one instead of replacing it.
 const ADDITIVE: [&str; 4] = ["include", "loadmodule", "rename-command", "user"];
 /// Settings whose value is a plain word.
 const CHOICES: [&str; 4] = ["appendfsync", "loglevel", "repl-diskless-load", "shutdown-on-sigterm"];
 
-/// The files of all ConfigMaps.
-fn files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
-    let maps = set.objects.iter_mut().filter(|object| object.json["kind"] == "ConfigMap");
-    maps.filter_map(|object| object.json["data"].as_object_mut()).flat_map(|data| data.values_mut())
+fn config_map_files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
+    set.objects
+        .iter_mut()
+        .filter(|object| object.json["kind"] == "ConfigMap")
+        .filter_map(|config_map| config_map.json["data"].as_object_mut())
+        .flat_map(|data| data.values_mut())
 }
 
-/// Puts each line in the place of the one that sets the same, in any file of a ConfigMap. A setting
-/// that no file has becomes an option.
+/// Pastes lines of `redis.conf` into the manifests. Each line replaces the lines with the same
+/// directive in the first ConfigMap file that has any. If no file has the directive, the line
+/// becomes a command-line option of Redis.
 fn paste(set: &mut ManifestSet, text: &str) -> Step {
     for line in text.lines().filter(|line| !line.is_empty()) {
-        let name = line.split(' ').next().unwrap_or_default();
-        let sets_it = |line: &str| line.split_whitespace().next() == Some(name);
-        let Some(file) =
-            files(set).find(|file| file.as_str().is_some_and(|text| text.lines().any(sets_it)))
-        else {
-            let (id, option) = (Redis::in_set(set, None)?.role.server.id, format!("--{line}"));
-            add_options(
-                set,
-                &id,
-                Program::Redis,
-                &option.split_whitespace().map(|word| word.trim_matches('"')).collect::<Vec<_>>(),
-            )?;
+        let directive = line.split(' ').next().unwrap_or_default();
+        let Some(file) = config_map_files(set).find(|file| has_directive(file, directive)) else {
+            add_as_option(set, line)?;
             continue;
         };
-        let lines = file
-            .as_str()
-            .unwrap_or_default()
-            .lines()
-            .map(|old| if sets_it(old) { line } else { old });
-        *file = lines.flat_map(|line| [line, "\n"]).collect::<String>().into();
+
+        replace_directive(file, directive, line);
         override_flags(set, line)?;
     }
     Ok(())
 }
 
-/// Adds the line as the last option of each Redis whose own flags override it in the file.
+fn sets_directive(line: &str, directive: &str) -> bool {
+    line.split_whitespace().next() == Some(directive)
+}
+
+fn has_directive(file: &Value, directive: &str) -> bool {
+    let text = file.as_str().unwrap_or_default();
+    text.lines().any(|line| sets_directive(line, directive))
+}
+
+fn replace_directive(file: &mut Value, directive: &str, new_line: &str) {
+    let mut text = String::new();
+    for line in file.as_str().unwrap_or_default().lines() {
+        text.push_str(if sets_directive(line, directive) { new_line } else { line });
+        text.push('\n');
+    }
+    *file = text.into();
+}
+
+fn add_as_option(set: &mut ManifestSet, line: &str) -> Step {
+    let id = Redis::in_set(set, None)?.role.server.id;
+    let option = format!("--{line}");
+    let words: Vec<&str> = option.split_whitespace().map(|word| word.trim_matches('"')).collect();
+    add_options(set, &id, Program::Redis, &words)
+}
+
+/// Command-line flags override the config file. So if a Redis has a flag that overrides the pasted
+/// line, this adds the line once more, as its last flag.
 fn override_flags(set: &mut ManifestSet, line: &str) -> Step {
     let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
     let Some(name) = words.next().filter(|name| !ADDITIVE.contains(name)) else { return Ok(()) };
     let values: Vec<&str> = words.collect();
+
     let flag = format!("--{name}");
+    let mut options = vec![flag.as_str()];
+    options.extend_from_slice(&values);
+
     for redis in Roles::of(set).redis {
         let Some((last, earlier)) = redis.server.config.settings(name).split_last() else {
             continue;
         };
-        if last.values != values && earlier.iter().any(|setting| setting.values == values) {
-            add_options(
-                set,
-                &redis.server.id,
-                Program::Redis,
-                &[&[flag.as_str()], &values[..]].concat(),
-            )?;
+        let is_overridden =
+            last.values != values && earlier.iter().any(|setting| setting.values == values);
+        if is_overridden {
+            add_options(set, &redis.server.id, Program::Redis, &options)?;
         }
     }
     Ok(())
 }
 
 impl World {
-    /// Skips the scenario unless every Redis runs with these settings: a start script may override
-    /// them.
+    /// Skips the scenario unless every Redis runs with these pairs of name and value. A start
+    /// script may have overridden them.
     pub(in crate::scenario::steps) async fn confirm_settings(
         &mut self,
         settings: &[(&str, &str)],
     ) -> Step {
         for member in self.every_redis().await? {
             for (name, wanted) in settings {
-                let found = self
-                    .setting_of(&member, name)
-                    .await?
-                    .unwrap_or_else(|| "no such setting".into());
-                if normal(&found) != normal(wanted) {
-                    return Err(Failure::skipped(without_effect(
-                        name,
-                        wanted,
-                        &member.name,
-                        &found,
-                    )));
+                let actual = self.setting_of(&member, name).await?;
+                let actual = actual.unwrap_or_else(|| "no such setting".into());
+                if normalize(&actual) != normalize(wanted) {
+                    let reason = describe_no_effect(name, wanted, &member.name, &actual);
+                    return Err(Failure::skipped(reason));
                 }
             }
         }
@@ -112,52 +127,56 @@ impl World {
     }
 }
 
-/// Applies the variant with the settings that the step quotes.
-async fn apply_with(world: &mut World, name: &str, step: &gherkin::Step) -> Step {
-    let text = step
-        .docstring
-        .as_deref()
-        .ok_or_else(|| Failure::broken("the feature quotes no settings"))?;
-    world.stage.apply_changed(name, |_, set| paste(set, text)).await
+/// Applies the variant with the settings in the step's doc string. The variant `.` is the
+/// manifests themselves.
+async fn apply_with_settings(world: &mut World, variant: &str, step: &gherkin::Step) -> Step {
+    let Some(text) = step.docstring.as_deref() else {
+        return Err(Failure::broken("the feature quotes no settings"));
+    };
+    world.stage.apply_changed(variant, |_, set| paste(set, text)).await
 }
 
 /// Waits for a Redis that has exited with this text in its log.
 pub(in crate::scenario::steps) async fn redis_ends_with(world: &mut World, text: &str) -> Step {
     let redis = world.stage.redis()?;
-    let poll = async |target: &dyn Target| {
-        let mut last = String::from("none has ended");
-        for pod in pods_of(target, &redis.workload)
-            .await?
-            .iter()
-            .filter(|pod| restarts(pod, &redis.container) > 0)
-        {
-            // A cluster may have removed the last container while the next one starts.
-            let log = target.logs(&container_in(pod, &redis.container), true).await;
-            last = log.map_or_else(
-                |error| error.to_string(),
-                |log| String::from_utf8_lossy(&log).into_owned(),
-            );
-            if last.contains(text) {
-                return Ok(Look::Ready(
-                    last.lines().rfind(|line| line.contains(text)).unwrap_or("nothing").to_owned(),
-                ));
-            }
-        }
-        Ok(Look::NotYet(last))
-    };
-    let line = world
-        .stage
-        .watch(world.stage.start_limit()?, format!("a Redis that ends with {text:?}"), poll)
-        .await?;
+    let limit = world.stage.start_limit()?;
+
+    let poll = async |target: &dyn Target| poll_exit_log(target, &redis, text).await;
+    let line = world.stage.watch(limit, format!("a Redis that ends with {text:?}"), poll).await?;
     world.stage.note(format!("Redis exits and logs {line}"));
     Ok(())
 }
 
-fn normal(value: &str) -> String {
-    roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string())
+/// Searches the logs of exited Redis containers. Ready with the last line that contains `text`.
+async fn poll_exit_log(target: &dyn Target, redis: &Redis, text: &str) -> Step<Look<String>> {
+    let mut last_log = String::from("none has ended");
+    for pod in pods_of(target, &redis.workload).await? {
+        if restarts(&pod, &redis.container) == 0 {
+            continue;
+        }
+
+        // A cluster may have removed the last container while the next one starts.
+        last_log = match target.logs(&container_in(&pod, &redis.container), true).await {
+            Ok(log) => String::from_utf8_lossy(&log).into_owned(),
+            Err(error) => error.to_string(),
+        };
+        if last_log.contains(text) {
+            let line = last_log.lines().rfind(|line| line.contains(text)).unwrap_or("nothing");
+            return Ok(Look::Ready(line.to_owned()));
+        }
+    }
+    Ok(Look::NotYet(last_log))
 }
 
-/// Whether Redis reports the value as it is written, and a message may show it.
+/// Converts a size to bytes and any other value to lower case, so that values can be compared.
+fn normalize(value: &str) -> String {
+    match roles::bytes(value) {
+        Some(bytes) => bytes.to_string(),
+        None => value.to_lowercase(),
+    }
+}
+
+/// Whether Redis reports the value as it is written, and it is no secret that a message must hide.
 fn is_comparable(name: &str, value: &str) -> bool {
     let is_plain = ["", "yes", "no"].contains(&value)
         || roles::bytes(value).is_some()
@@ -165,51 +184,54 @@ fn is_comparable(name: &str, value: &str) -> bool {
     is_plain && !mentions(name, &[Kind::Password, Kind::Auth])
 }
 
-/// Waits for Redis and confirms the settings that the step quotes: a start script may override
-/// them.
-async fn runs_with_settings(world: &mut World, step: &gherkin::Step) -> Step {
+/// Waits for Redis and confirms the settings in the step's doc string. A start script may have
+/// overridden them.
+async fn await_redis_with_settings(world: &mut World, step: &gherkin::Step) -> Step {
     world.redis_becomes_ready(None).await?;
     world.confirm_variant().await?;
 
-    let lines =
-        step.docstring.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(' '));
-    let quoted: BTreeMap<&str, &str> =
-        lines.map(|(name, value)| (name, value.trim_matches([' ', '"']))).collect();
-    let (memory, others): (Vec<_>, Vec<_>) =
+    let text = step.docstring.as_deref().unwrap_or_default();
+    let quoted: BTreeMap<&str, &str> = text
+        .lines()
+        .filter_map(|line| line.split_once(' '))
+        .map(|(name, value)| (name, value.trim_matches([' ', '"'])))
+        .collect();
+    let (memory_settings, other_settings): (Vec<_>, Vec<_>) =
         quoted.into_iter().partition(|(name, _)| name.starts_with("maxmemory"));
-    world.confirm_settings(&memory).await?;
 
-    let own = world.stage.redis()?.workload;
+    world.confirm_settings(&memory_settings).await?;
+    confirm_comparable_settings(world, &other_settings).await
+}
+
+/// Skips the scenario if one of the settings had no effect on the workload under test. A setting
+/// that cannot be read, or that had no effect on another workload, only adds a caveat.
+async fn confirm_comparable_settings(world: &mut World, settings: &[(&str, &str)]) -> Step {
+    let workload_under_test = world.stage.redis()?.workload;
     for member in world.every_redis().await? {
-        for (name, wanted) in others.iter().filter(|(name, value)| is_comparable(name, value)) {
-            let found = match world.setting_of(&member, name).await {
-                Ok(Some(found)) if normal(&found) != normal(wanted) => found,
+        for (name, wanted) in settings.iter().filter(|(name, value)| is_comparable(name, value)) {
+            let actual = match world.setting_of(&member, name).await {
+                Ok(Some(actual)) if normalize(&actual) != normalize(wanted) => actual,
                 Ok(_) => continue,
-                Err(unknown) => {
-                    caveat::add(
-                        world,
-                        format!("assuming that {name} took effect"),
-                        unknown.to_string(),
-                    );
+                Err(failure) => {
+                    let summary = format!("assuming that {name} took effect");
+                    caveat::add(world, summary, failure.to_string());
                     continue;
                 }
             };
-            let reason = without_effect(name, wanted, &member.name, &found);
-            if member.server.id.workload == own {
+
+            let reason = describe_no_effect(name, wanted, &member.name, &actual);
+            let workload = &member.server.id.workload;
+            if *workload == workload_under_test {
                 return Err(Failure::skipped(reason));
             }
-            caveat::add(
-                world,
-                format!("with {name} unchanged in {}", member.server.id.workload.name),
-                reason,
-            );
+            caveat::add(world, format!("with {name} unchanged in {}", workload.name), reason);
         }
     }
     Ok(())
 }
 
-fn without_effect(name: &str, wanted: &str, pod: &str, found: &str) -> String {
-    format!("setting {name} to {wanted:?} had no effect: {pod} runs with {found:?}")
+fn describe_no_effect(name: &str, wanted: &str, pod: &str, actual: &str) -> String {
+    format!("setting {name} to {wanted:?} had no effect: {pod} runs with {actual:?}")
 }
 
 declare!(applied_with_these_settings: AppliesManifests);
@@ -217,7 +239,7 @@ declare!(applied_with_these_settings: AppliesManifests);
 /// without waiting for Redis.
 #[when("the manifests are applied with these settings")]
 async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
-    apply_with(world, ".", step).await
+    apply_with_settings(world, ".", step).await
 }
 
 declare!(redis_runs_with_these_settings: StartsRedis);
@@ -225,8 +247,8 @@ declare!(redis_runs_with_these_settings: StartsRedis);
 /// ready.
 #[given("Redis runs with these settings")]
 async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
-    apply_with(world, ".", step).await?;
-    runs_with_settings(world, step).await
+    apply_with_settings(world, ".", step).await?;
+    await_redis_with_settings(world, step).await
 }
 
 declare!(redis_runs_from_the_variant_with_these_settings: StartsRedis, MayAddPods, Names(1, "variant"));
@@ -237,8 +259,8 @@ async fn redis_runs_from_the_variant_with_these_settings(
     step: &gherkin::Step,
     variant: String,
 ) -> Step {
-    apply_with(world, &variant, step).await?;
-    runs_with_settings(world, step).await.map_err(|failure| failure.in_variant(&variant))
+    apply_with_settings(world, &variant, step).await?;
+    await_redis_with_settings(world, step).await.map_err(|failure| failure.in_variant(&variant))
 }
 
 declare!(its_container_may_have: Implies("the setting 'maxmemory' of each master is present"));
@@ -246,28 +268,26 @@ declare!(its_container_may_have: Implies("the setting 'maxmemory' of each master
 /// high.
 #[then(expr = "its container may have {int} percent of maxmemory")]
 async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
-    let (object, redis, place) = (
-        world.stage.redis_object()?,
-        world.stage.redis()?,
-        world.stage.place_of_field("/resources/limits/memory"),
-    );
-    let limit =
-        object.json.pointer(&format!("{}/resources/limits/memory", redis.container_pointer()));
-    let limit = limit.and_then(Quantity::of_limit).map(Quantity::units);
-    let most: Option<u64> = world.setting("maxmemory").await?.parse().ok().filter(|most| *most > 0);
-    let (Some(limit), Some(most)) = (limit, most) else {
+    let object = world.stage.redis_object()?;
+    let redis = world.stage.redis()?;
+    let place = world.stage.place_of_field("/resources/limits/memory");
+
+    let pointer = format!("{}/resources/limits/memory", redis.container_pointer());
+    let limit = object.json.pointer(&pointer).and_then(Quantity::of_limit).map(Quantity::units);
+    let maxmemory: Option<u64> = world.setting("maxmemory").await?.parse().ok();
+    let (Some(limit), Some(maxmemory @ 1..)) = (limit, maxmemory) else {
         return Err(Failure::violated("its memory is not limited, or its data is not")
             .titled("the container has no memory limit, or Redis has no maxmemory")
             .pointing_to(place));
     };
-    match limit * 100 / most {
-        same if same == percent => Ok(()),
-        other => Err(Failure::violated(format!("it may have {other} percent"))
-            .titled(&format!(
-                "the memory limit is {other} percent of maxmemory, expected {percent}"
-            ))
-            .pointing_to(place)),
+
+    let actual = limit * 100 / maxmemory;
+    if actual == percent {
+        return Ok(());
     }
+    Err(Failure::violated(format!("it may have {actual} percent"))
+        .titled(&format!("the memory limit is {actual} percent of maxmemory, expected {percent}"))
+        .pointing_to(place))
 }
 
 declare!(maxmemory_is_below_the_limit: Implies("the setting 'maxmemory' of each master is present"));
@@ -278,61 +298,75 @@ declare!(maxmemory_is_below_the_limit: Implies("the setting 'maxmemory' of each 
 #[then("maxmemory is below the memory limit of its container")]
 async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
     let redis = world.stage.redis()?.role;
-    if let Some(written) = redis.maxmemory().filter(|_| world.stage.reads_only_files) {
-        return world
-            .stage
-            .memory_limit(&redis.server.id)?
-            .map_or(Ok(()), |limit| limit.must_exceed(written, ""));
+    if world.stage.reads_only_files
+        && let Some(maxmemory_in_manifests) = redis.maxmemory()
+    {
+        return match world.stage.memory_limit(&redis.server.id)? {
+            Some(limit) => limit.must_exceed(maxmemory_in_manifests, ""),
+            None => Ok(()),
+        };
     }
-    let (masters, mut failures) = (world.every_master().await?, Vec::new());
+
+    let masters = world.every_master().await?;
+    let mut failures = Vec::new();
     for master in &masters {
-        let on = master.among(&masters);
-        let Some(limit) = world.stage.memory_limit(&master.server.id)? else {
-            let is_unbounded = world.setting_of(master, "maxmemory").await?.as_deref() == Some("0");
+        let on_pod = master.among(&masters);
+        let limit = world.stage.memory_limit(&master.server.id)?;
+        let maxmemory = world.setting_of(master, "maxmemory").await?;
+
+        let Some(limit) = limit else {
+            let is_unbounded = maxmemory.as_deref() == Some("0");
             world.premise(Premise::AtLeastOne("maxmemory and no memory limit"), !is_unbounded);
             caveat::add(
                 world,
                 "without a memory limit",
-                format!("the container has no memory limit{on} to compare maxmemory with"),
+                format!("the container has no memory limit{on_pod} to compare maxmemory with"),
             );
             continue;
         };
-        let maxmemory =
-            world.setting_of(master, "maxmemory").await?.as_deref().and_then(roles::bytes);
-        failures.extend(limit.must_exceed(maxmemory, &on).err());
+
+        let maxmemory = maxmemory.as_deref().and_then(roles::bytes);
+        if let Err(failure) = limit.must_exceed(maxmemory, &on_pod) {
+            failures.push(failure);
+        }
     }
     Failure::all(failures)
 }
 
+/// The `resources.limits.memory` of a container.
 struct MemoryLimit {
     bytes: u64,
     place: Place,
 }
 
 impl MemoryLimit {
-    fn must_exceed(self, maxmemory: Option<u64>, on: &str) -> Step {
+    /// Fails unless `maxmemory` is set and below this limit. `on_pod` is a part of the message,
+    /// such as ` on redis-1`, and may be empty.
+    fn must_exceed(self, maxmemory: Option<u64>, on_pod: &str) -> Step {
         let Self { bytes, place } = self;
-        match maxmemory.unwrap_or(0) {
-            most if (1..bytes).contains(&most) => Ok(()),
-            most => Err(Failure::violated_at(
-                place,
-                format!(
-                    "maxmemory is {most}{on}, and the container's memory limit is {bytes} bytes"
-                ),
-            )
-            .titled(&format!(
-                "maxmemory is {most} bytes, which is not below the memory limit of {bytes}"
-            ))),
+        let maxmemory = maxmemory.unwrap_or(0);
+        if (1..bytes).contains(&maxmemory) {
+            return Ok(());
         }
+
+        let message = format!(
+            "maxmemory is {maxmemory}{on_pod}, and the container's memory limit is {bytes} bytes"
+        );
+        Err(Failure::violated_at(place, message).titled(&format!(
+            "maxmemory is {maxmemory} bytes, which is not below the memory limit of {bytes}"
+        )))
     }
 }
 
 impl Stage {
+    /// Returns the container's memory limit in the manifests, or `None` if it has no limit.
     fn memory_limit(&self, id: &roles::ContainerId) -> Step<Option<MemoryLimit>> {
-        let (set, pointer) = (self.set()?, format!("{}/resources/limits/memory", id.pointer));
-        let object = set
-            .get(&id.workload)
-            .ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
+        let set = self.set()?;
+        let Some(object) = set.get(&id.workload) else {
+            return Err(Failure::broken(format!("{} is not in its set", id.workload)));
+        };
+
+        let pointer = format!("{}/resources/limits/memory", id.pointer);
         let bytes = object.at(&pointer).and_then(Quantity::of_limit).map(Quantity::units);
         Ok(bytes.map(|bytes| MemoryLimit { bytes, place: object.place_of(&pointer) }))
     }
@@ -342,15 +376,22 @@ impl Stage {
 /// Fix: Add `save {1} {2}`.
 #[then(expr = "Redis takes a snapshot after {int} seconds if {int} keys changed")]
 async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -> Step {
-    let fires = |save: &str| {
-        let numbers: Vec<u64> =
-            save.split_whitespace().map_while(|number| number.parse().ok()).collect();
-        numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes)
-    };
-    let Err(failure) = each_master_has(world, "save", fires).await else { return Ok(()) };
-    let seen = failure.title().unwrap_or("save has other rules");
-    let title = format!("{seen}, expected the rule `{seconds} {changes}` or a stricter one");
+    let outcome =
+        check_setting_of_masters(world, "save", |save| any_rule_fires(save, seconds, changes))
+            .await;
+    let Err(failure) = outcome else { return Ok(()) };
+
+    let actual = failure.title().unwrap_or("save has other rules");
+    let title = format!("{actual}, expected the rule `{seconds} {changes}` or a stricter one");
     Err(failure.titled_if_violated(&title))
+}
+
+/// Whether a rule of the setting `save` fires after this many seconds and changed keys. Each rule
+/// is a pair of numbers: the seconds, then the changes.
+fn any_rule_fires(save: &str, seconds: u64, changes: u64) -> bool {
+    let numbers: Vec<u64> =
+        save.split_whitespace().map_while(|number| number.parse().ok()).collect();
+    numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes)
 }
 
 #[cfg(test)]

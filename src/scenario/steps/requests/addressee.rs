@@ -1,8 +1,10 @@
-//! Finds the running Redis and Sentinels that an addressee means, in any topology.
+//! Resolves the addressee of a step, such as "the master" or "each Sentinel", to running pods.
+//!
+//! This works in any topology. A Service is resolved to its address instead.
 
 use crate::{
     base::wait::{Poll, poll},
-    manifest::{Place, roles},
+    manifest::{ObjectKey, Place, roles},
     scenario::steps::{
         Failure, Step, World,
         stage::names,
@@ -21,254 +23,331 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Who gets a request.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The Redis or Sentinel instances that get a request.
 pub(super) struct Receivers {
     pub(super) all: Vec<Instance>,
-    /// Says who should be there and is not.
+    /// A message for the case that fewer instances are running than expected.
     pub(super) missing: Option<String>,
 }
 
-/// Waits up to `patience` until all of them answer. What a lasting fault holds is not part of
-/// "each".
+/// Returns the instances that `to` means. Waits up to `timeout` until all of them run and answer.
+/// "Each" leaves out the pods that a lasting fault holds.
 pub(super) async fn receivers(
     world: &mut World,
     to: &Addressee,
-    patience: Duration,
+    timeout: Duration,
 ) -> Step<Receivers> {
     let run = match to {
-        Addressee::Named(name) | Addressee::Workload(name) => run_with(world, name).await?,
+        Addressee::Named(name) | Addressee::Workload(name) => run_for_name(world, name).await?,
         _ => world.run().await?,
     };
+
     let began = Instant::now();
-    await_restart(&run, patience).await?;
-    let (members, missing) = poll(Duration::from_millis(50), async || {
-        let (members, missing) = members(&run, &run.poll().await?, to)?;
-        let left = patience.saturating_sub(began.elapsed());
-        let is_complete = missing.is_none() && members.iter().all(Member::answers);
-        Step::Ok(if is_complete || left.is_zero() {
-            Poll::Ready((members, missing))
+    await_restart(&run, timeout).await?;
+    let (members, missing) = poll(POLL_INTERVAL, async || {
+        let view = run.poll().await?;
+        let members = addressed_members(&run, &view, to)?;
+        let missing = members.describe_missing(&view);
+
+        let time_left = timeout.saturating_sub(began.elapsed());
+        let is_complete = missing.is_none() && members.running.iter().all(Member::answers);
+        if is_complete || time_left.is_zero() {
+            Step::Ok(Poll::Ready((members.running, missing)))
         } else {
-            Poll::Pending("Redis to answer".into(), left)
-        })
+            Step::Ok(Poll::Pending("Redis to answer".into(), time_left))
+        }
     })
     .await?;
-    if run.has_lasting_fault()
-        && matches!(to, Addressee::EachRedis | Addressee::EachReplica | Addressee::EachSentinel)
-    {
+
+    let skips_held_pods =
+        matches!(to, Addressee::EachRedis | Addressee::EachReplica | Addressee::EachSentinel);
+    if run.has_lasting_fault() && skips_held_pods {
         world.stage.note("a pod that a lasting fault holds was not asked");
     }
-    Ok(Receivers {
-        all: members.iter().map(|member| Instance::of(&run, member)).collect::<Step<_>>()?,
-        missing,
-    })
+
+    let instances = members.iter().map(|member| Instance::of(&run, member)).collect::<Step<_>>()?;
+    Ok(Receivers { all: instances, missing })
 }
 
-/// A request after a kill is about the Redis that comes back.
-async fn await_restart(run: &Run, patience: Duration) -> Step {
-    if run.has_faults() && !run.has_lasting_fault() && !patience.is_zero() {
-        run.await_masters(Some(patience)).await?;
+/// Waits for the masters after a fault, because a request after a kill is meant for the restarted
+/// Redis.
+async fn await_restart(run: &Run, timeout: Duration) -> Step {
+    let will_recover = run.has_faults() && !run.has_lasting_fault();
+    if will_recover && !timeout.is_zero() {
+        run.await_masters(Some(timeout)).await?;
     }
     Ok(())
 }
 
-fn members(run: &Run, view: &View, to: &Addressee) -> Step<(Vec<Member>, Option<String>)> {
-    let running = |is_meant: &dyn Fn(&Member) -> bool| -> Vec<Member> {
-        view.members
-            .iter()
-            .filter(|member| !member.terminating && !member.ip.is_empty() && is_meant(member))
-            .cloned()
-            .collect()
-    };
-    let before = |is_meant: &dyn Fn(&Member) -> bool| {
-        run.observation
-            .borrow()
-            .before
-            .view
-            .members
-            .iter()
-            .filter(|member| is_meant(member))
-            .count()
-    };
-    let each = |are_sentinels: bool| {
-        let held = run.held_pods();
-        let excused =
-            before(&|member| member.is_sentinel == are_sentinels && held.contains(&member.pod));
-        let is_free = |member: &Member| {
-            !run.is_held(member) && (member.answers() || !held.contains(&member.pod))
-        };
-        (
-            running(&|member| member.is_sentinel == are_sentinels && is_free(member)),
-            run.expected_pods(are_sentinels).saturating_sub(excused),
-        )
-    };
-    let is_replica = |member: &Member| member.redis().is_some_and(|redis| redis.follows.is_some());
-    let ((found, wanted), what) = match to {
-        Addressee::Master | Addressee::EachMaster => {
-            let shards = run.shard_masters();
-            let of_shard = |master: &Member| {
-                running(&|member| {
-                    (&member.uid, &member.container) == (&master.uid, &master.container)
-                })
-            };
-            (
-                (
-                    shards.iter().flat_map(of_shard).filter(|member| !is_replica(member)).collect(),
-                    shards.len(),
-                ),
-                "masters",
-            )
-        }
-        Addressee::OldMaster => {
-            let old = run.old_masters().pop().ok_or_else(|| {
-                Failure::skipped("there is no old master: no fault has hit the master")
-            })?;
-            ((running(&|member| !member.is_sentinel && member.pod == old.pod), 1), "old masters")
-        }
-        Addressee::EachRedis => (each(false), "Redis"),
-        Addressee::EachReplica => {
-            let ((mut all, wanted), masters) = (each(false), run.shard_masters());
-            if run.expected_pods(false) <= masters.len() {
-                return Err(Failure::skipped(
-                    "there is no replica: each Redis of this deployment is a master",
-                ));
-            }
-            // A replica that calls itself master is still one of them.
-            let count = all.len();
-            all.retain(|member| {
-                masters.iter().all(|master| master.uid != member.uid) || is_replica(member)
-            });
-            let wanted = wanted.saturating_sub(count - all.len());
-            ((all, wanted), "replicas")
-        }
-        Addressee::EachSentinel if run.expected_pods(true) == 0 => {
-            return Err(Failure::absent("no container runs Sentinel"));
-        }
-        Addressee::EachSentinel => (each(true), "Sentinels"),
-        Addressee::Named(name) | Addressee::Workload(name) => {
-            let are_sentinels =
-                before(&|member| !member.is_sentinel && is_called(run, member, name)) == 0;
-            let is_meant = |member: &Member| {
-                member.is_sentinel == are_sentinels && is_called(run, member, name)
-            };
-            ((running(&is_meant), before(&is_meant)), "pods")
-        }
-        Addressee::Service(name) => {
-            return Err(Failure::broken(format!(
-                "the Service {name} may lead to any of its pods; name a workload, or write: each \
-                 Redis"
-            )));
-        }
-    };
-    let wanted = wanted.max(1);
-    let missing = (found.len() < wanted)
-        .then(|| format!("{} of {wanted} {what} are running: {view}", found.len()));
-    Ok((found, missing))
+/// The members that an addressee means at one moment.
+struct AddressedMembers {
+    running: Vec<Member>,
+    /// How many members should be running.
+    expected: usize,
+    /// The name for them in a message, such as `replicas`.
+    noun: &'static str,
 }
 
+impl AddressedMembers {
+    /// Returns a message if too few members are running. At least one is always expected.
+    fn describe_missing(&self, view: &View) -> Option<String> {
+        let running = self.running.len();
+        let expected = self.expected.max(1);
+        if running >= expected {
+            return None;
+        }
+        Some(format!("{running} of {expected} {} are running: {view}", self.noun))
+    }
+}
+
+fn addressed_members(run: &Run, view: &View, to: &Addressee) -> Step<AddressedMembers> {
+    match to {
+        Addressee::Master | Addressee::EachMaster => Ok(masters(run, view)),
+        Addressee::OldMaster => old_master(run, view),
+        Addressee::EachRedis => Ok(members_not_held(run, view, ServerProgram::Redis)),
+        Addressee::EachReplica => replicas(run, view),
+        Addressee::EachSentinel if run.expected_pods(true) == 0 => {
+            Err(Failure::absent("no container runs Sentinel"))
+        }
+        Addressee::EachSentinel => Ok(members_not_held(run, view, ServerProgram::Sentinel)),
+        Addressee::Named(name) | Addressee::Workload(name) => Ok(named_members(run, view, name)),
+        Addressee::Service(name) => Err(Failure::broken(format!(
+            "the Service {name} may lead to any of its pods; name a workload, or write: each Redis"
+        ))),
+    }
+}
+
+/// Returns the master of each shard, unless it has become a replica.
+fn masters(run: &Run, view: &View) -> AddressedMembers {
+    let shard_masters = run.shard_masters();
+    let mut running = Vec::new();
+    for master in &shard_masters {
+        running.extend(running_members(view, |member| {
+            member.uid == master.uid && member.container == master.container
+        }));
+    }
+    running.retain(|member| !is_replica(member));
+    AddressedMembers { running, expected: shard_masters.len(), noun: "masters" }
+}
+
+/// Returns the Redis in the pod that was the master when the last fault hit a master.
+fn old_master(run: &Run, view: &View) -> Step<AddressedMembers> {
+    let Some(old) = run.old_masters().pop() else {
+        return Err(Failure::skipped("there is no old master: no fault has hit the master"));
+    };
+    let running = running_members(view, |member| !member.is_sentinel && member.pod == old.pod);
+    Ok(AddressedMembers { running, expected: 1, noun: "old masters" })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServerProgram {
+    Redis,
+    Sentinel,
+}
+
+/// Returns each Redis or each Sentinel, except those that a lasting fault holds.
+fn members_not_held(run: &Run, view: &View, program: ServerProgram) -> AddressedMembers {
+    let are_sentinels = program == ServerProgram::Sentinel;
+    let held_pods = run.held_pods();
+    let held_count = count_before_faults(run, |member| {
+        member.is_sentinel == are_sentinels && held_pods.contains(&member.pod)
+    });
+
+    let mut running = running_members(view, |member| member.is_sentinel == are_sentinels);
+    running.retain(|member| !run.is_held(member));
+    running.retain(|member| member.answers() || !held_pods.contains(&member.pod));
+
+    AddressedMembers {
+        running,
+        expected: run.expected_pods(are_sentinels).saturating_sub(held_count),
+        noun: if are_sentinels { "Sentinels" } else { "Redis" },
+    }
+}
+
+fn replicas(run: &Run, view: &View) -> Step<AddressedMembers> {
+    let AddressedMembers { mut running, expected, .. } =
+        members_not_held(run, view, ServerProgram::Redis);
+    let masters = run.shard_masters();
+    if run.expected_pods(false) <= masters.len() {
+        return Err(Failure::skipped(
+            "there is no replica: each Redis of this deployment is a master",
+        ));
+    }
+
+    // A replica that reports itself as a master still counts as a replica.
+    let running_redis = running.len();
+    running.retain(|member| {
+        let is_shard_master = masters.iter().any(|master| master.uid == member.uid);
+        !is_shard_master || is_replica(member)
+    });
+    let running_masters = running_redis - running.len();
+
+    let expected = expected.saturating_sub(running_masters);
+    Ok(AddressedMembers { running, expected, noun: "replicas" })
+}
+
+/// Returns the Redis of the pod or workload with this name, or its Sentinels if it has no Redis.
+fn named_members(run: &Run, view: &View, name: &str) -> AddressedMembers {
+    let redis_count =
+        count_before_faults(run, |member| !member.is_sentinel && is_called(run, member, name));
+    let are_sentinels = redis_count == 0;
+
+    let is_addressed =
+        |member: &Member| member.is_sentinel == are_sentinels && is_called(run, member, name);
+    AddressedMembers {
+        running: running_members(view, is_addressed),
+        expected: count_before_faults(run, is_addressed),
+        noun: "pods",
+    }
+}
+
+/// Returns the matching members that have an IP address and are not terminating.
+fn running_members(view: &View, matches: impl Fn(&Member) -> bool) -> Vec<Member> {
+    view.members
+        .iter()
+        .filter(|member| !member.terminating && !member.ip.is_empty() && matches(member))
+        .cloned()
+        .collect()
+}
+
+/// Counts the matching members among those that existed before any fault.
+fn count_before_faults(run: &Run, matches: impl Fn(&Member) -> bool) -> usize {
+    let observation = run.observation.borrow();
+    observation.before.view.members.iter().filter(|member| matches(member)).count()
+}
+
+fn is_replica(member: &Member) -> bool {
+    member.redis().is_some_and(|redis| redis.follows.is_some())
+}
+
+/// Whether the member's pod or its workload has this name.
 fn is_called(run: &Run, member: &Member, name: &str) -> bool {
-    let workload = run
-        .deployment
-        .server(member)
-        .ok()
-        .and_then(|server| run.plan.set.get(&server.role.id.workload));
+    let server = run.deployment.server(member).ok();
+    let workload = server.and_then(|server| run.plan.set.get(&server.role.id.workload));
     member.pod == name || workload.is_some_and(|workload| workload.is_called(name))
 }
 
-/// The run that has the Redis of this name.
-async fn run_with(world: &mut World, name: &str) -> Step<Rc<Run>> {
+/// Returns the run that observes the pod or workload with this name.
+async fn run_for_name(world: &mut World, name: &str) -> Step<Rc<Run>> {
     let run = world.run().await?;
-    if run
-        .observation
-        .borrow()
-        .before
-        .view
-        .members
-        .iter()
-        .any(|member| is_called(&run, member, name))
-    {
+    if count_before_faults(&run, |member| is_called(&run, member, name)) > 0 {
         return Ok(run);
     }
-    let (set, roles) = (world.stage.set()?, world.stage.roles()?);
-    let key = names::redis(&set, &roles, name)?.key();
-    run_of(world, |server| server.id.workload == key).await
+
+    let set = world.stage.set()?;
+    let roles = world.stage.roles()?;
+    let workload = names::redis(&set, &roles, name)?.key();
+    run_for_server(world, |server| server.id.workload == workload).await
 }
 
-/// The scenario's run, or else one for another Redis of the manifests, which has a login of its
-/// own.
-async fn run_of(world: &mut World, is_meant: impl Fn(&roles::Server) -> bool) -> Step<Rc<Run>> {
-    let (run, roles) = (world.run().await?, world.stage.roles()?);
-    let has_it =
-        |run: &&Rc<Run>| run.deployment.servers.iter().any(|server| is_meant(&server.role));
-    if let Some(known) = [&run].into_iter().chain(&world.engine.others).find(has_it) {
-        return Ok(Rc::clone(known));
+/// Returns the run that observes the matching server, or the scenario's own run if no server
+/// matches. Another Redis of the manifests has a login of its own, so it gets a run of its own.
+async fn run_for_server(
+    world: &mut World,
+    matches: impl Fn(&roles::Server) -> bool,
+) -> Step<Rc<Run>> {
+    let own_run = world.run().await?;
+    let roles = world.stage.roles()?;
+    for run in std::iter::once(&own_run).chain(&world.engine.others) {
+        if run.deployment.servers.iter().any(|server| matches(&server.role)) {
+            return Ok(Rc::clone(run));
+        }
     }
-    let Some(redis) = roles.redis.iter().find(|redis| is_meant(&redis.server)) else {
-        return Ok(run);
-    };
+
+    match roles.redis.iter().find(|redis| matches(&redis.server)) {
+        Some(redis) => start_other_run(world, redis).await,
+        None => Ok(own_run),
+    }
+}
+
+/// Starts a run for a Redis that the scenario's own run does not observe, and keeps it for later
+/// steps.
+async fn start_other_run(world: &mut World, redis: &roles::Redis) -> Step<Rc<Run>> {
     let mut plan = deploy::plan(world)?;
     plan.redis = redis.clone();
-    let (target, client, limit) =
-        (world.stage.target().await?, world.client().await?, world.stage.start_limit()?);
-    let other = Rc::new(Box::pin(Run::start(plan, target, client, Some(limit))).await?);
-    Box::pin(interventions::record(world, &other)).await;
-    if !other.is_writable() {
-        return Err(Failure::violated_at(
-            redis.server.id.place.clone(),
-            format!("{} is not ready: {}", redis.server.id.workload, other.view()),
-        )
-        .titled(&format!("{} is not ready", redis.server.id.workload)));
+    let target = world.stage.target().await?;
+    let client = world.client().await?;
+    let limit = world.stage.start_limit()?;
+
+    let run = Rc::new(Box::pin(Run::start(plan, target, client, Some(limit))).await?);
+    Box::pin(interventions::record(world, &run)).await;
+    if !run.is_writable() {
+        let id = &redis.server.id;
+        let message = format!("{} is not ready: {}", id.workload, run.view());
+        return Err(Failure::violated_at(id.place.clone(), message)
+            .titled(&format!("{} is not ready", id.workload)));
     }
-    world.engine.others.push(Rc::clone(&other));
-    Ok(other)
+
+    world.engine.others.push(Rc::clone(&run));
+    Ok(run)
 }
 
-/// The address of a Service, with the login of the Redis or Sentinel behind it.
+/// Returns the address of a Service with the login of the Redis or Sentinel behind it, and the
+/// location of its selector. `name` may end with a port, as in `redis:6379`.
 pub(super) async fn service(
     world: &mut World,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Step<(Endpoint, Place)> {
-    let (set, roles) = (world.stage.set()?, world.stage.roles()?);
-    let bare = name.split_once(':').map_or(name, |(bare, _)| bare);
-    let object = names::only("Service", bare, &set.of_kind("Service").collect::<Vec<_>>())?;
-    let (key, named) =
-        (object.key(), if bare == name { None } else { Some(names::service(&set, name)?.1) });
-    let leads_to = |server: &roles::Server| {
-        let is_its_port = |port: u16| named.is_none_or(|named| named == u64::from(port));
-        server.services.iter().any(|service| {
-            service.key == key
-                && (is_its_port(service.port) || service.headless && is_its_port(server.port))
-        })
-    };
-    let behind = roles
-        .redis
+    let set = world.stage.set()?;
+    let roles = world.stage.roles()?;
+    let bare_name = name.split_once(':').map_or(name, |(bare_name, _)| bare_name);
+    let object = names::only("Service", bare_name, &set.of_kind("Service").collect::<Vec<_>>())?;
+    let key = object.key();
+    let named_port = if bare_name == name { None } else { Some(names::service(&set, name)?.1) };
+
+    let redis_servers = roles.redis.iter().map(|redis| &redis.server);
+    let sentinel_servers = roles.sentinels.iter().map(|sentinel| &sentinel.server);
+    let backend =
+        redis_servers.chain(sentinel_servers).find(|server| is_backend(server, &key, named_port));
+    let login = backend_endpoint(world, backend, timeout).await?;
+
+    let backend_ports = backend.map(|server| &server.services[..]).unwrap_or_default();
+    let matching_port = backend_ports
         .iter()
-        .map(|redis| &redis.server)
-        .chain(roles.sentinels.iter().map(|sentinel| &sentinel.server))
-        .find(|server| leads_to(server));
-    let is_behind = |server: &roles::Server| behind.is_some_and(|behind| behind.id == server.id);
-    let run = run_of(world, is_behind).await?;
-    await_restart(&run, patience).await?;
-    let members = run.observation.borrow().before.view.members.clone();
-    let member = members
-        .into_iter()
-        .find(|member| run.deployment.server(member).is_ok_and(|server| is_behind(&server.role)));
-    let login = run.deployment.endpoint(&member.unwrap_or_else(|| run.master()))?;
-    let own = behind.and_then(|server| {
-        server
-            .services
-            .iter()
-            .find(|service| service.key == key && service.tls == login.tls.is_some())
-    });
-    let port = match (named, own) {
+        .find(|service| service.key == key && service.tls == login.tls.is_some());
+    let is_headless = object.json["spec"]["clusterIP"] == "None";
+    let port = match (named_port, matching_port) {
         (Some(port), _) => port,
-        _ if object.json["spec"]["clusterIP"] == "None" => login.port.into(),
-        (None, Some(own)) => own.port.into(),
+        (None, _) if is_headless => login.port.into(),
+        (None, Some(service)) => service.port.into(),
         (None, None) => names::service(&set, name)?.1,
     };
     let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
-    Ok((
-        login.at(format!("{}.{}.svc.cluster.local", key.name, key.namespace), port),
-        object.place_of("/spec/selector"),
-    ))
+
+    let host = format!("{}.{}.svc.cluster.local", key.name, key.namespace);
+    Ok((login.at(host, port), object.place_of("/spec/selector")))
+}
+
+/// Whether the Service leads to this server, on `named_port` if the step names a port.
+fn is_backend(server: &roles::Server, service_key: &ObjectKey, named_port: Option<u64>) -> bool {
+    let is_wanted = |port: u16| named_port.is_none_or(|named| named == u64::from(port));
+    for service in server.services.iter().filter(|service| service.key == *service_key) {
+        if is_wanted(service.port) || (service.headless && is_wanted(server.port)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns the endpoint of a pod of the server behind a Service, which includes its login. Falls
+/// back to the master's endpoint.
+async fn backend_endpoint(
+    world: &mut World,
+    backend: Option<&roles::Server>,
+    timeout: Duration,
+) -> Step<Endpoint> {
+    let matches = |server: &roles::Server| backend.is_some_and(|backend| backend.id == server.id);
+    let run = run_for_server(world, matches).await?;
+    await_restart(&run, timeout).await?;
+
+    let members = run.observation.borrow().before.view.members.clone();
+    for member in &members {
+        if run.deployment.server(member).is_ok_and(|server| matches(&server.role)) {
+            return Ok(run.deployment.endpoint(member)?);
+        }
+    }
+    Ok(run.deployment.endpoint(&run.master())?)
 }

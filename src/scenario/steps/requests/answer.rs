@@ -1,4 +1,7 @@
-//! What came back for one request, whatever its kind.
+//! The answer to one request, in a form that is the same for all kinds of request.
+//!
+//! A request may be a Redis command, an HTTP request or a shell command. Settings, logs and objects
+//! of the manifests are read as answers too, so that one step can check any of them.
 
 use super::{
     shell::{self, is_error_of_redis},
@@ -16,10 +19,22 @@ use crate::{
 use serde_json::Value;
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-/// Characters of an answer that a message shows.
-const SHOWN: usize = 400;
-/// The codes with which Redis refuses a command, whatever its keys hold.
-const REFUSALS: [&str; 14] = [
+/// The maximum number of characters of an answer that a message shows.
+const MAX_SHOWN_CHARS: usize = 400;
+/// How many entries `ACL LOG` and `SLOWLOG GET` return if the command names no count.
+const DEFAULT_LOG_ENTRIES: usize = 10;
+
+// The following lists classify the errors of Redis, which are first converted to lower case.
+const LOGIN_ERRORS: [&str; 3] = ["wrongpass", "noauth", "err invalid password"];
+const CONNECTION_ERRORS: [&str; 2] = ["denied", "err max number of clients"];
+const SYNTAX_ERRORS: [&str; 4] = [
+    "err wrong number of arguments",
+    "err syntax error",
+    "err unknown subcommand",
+    "err unknown option",
+];
+/// The error codes with which Redis refuses a command, regardless of what its keys hold.
+const REFUSAL_CODES: [&str; 14] = [
     "ask ",
     "busy ",
     "clusterdown",
@@ -35,8 +50,8 @@ const REFUSALS: [&str; 14] = [
     "readonly",
     "tryagain",
 ];
-/// The same for errors with the code `ERR`.
-const WORDS_OF_REFUSAL: [&str; 10] = [
+/// The words that mark a refusal among the errors with the general code `ERR`.
+const REFUSAL_WORDS: [&str; 10] = [
     "unknown command",
     "unsupported command",
     "not allowed",
@@ -49,64 +64,64 @@ const WORDS_OF_REFUSAL: [&str; 10] = [
     "exceeds maximum",
 ];
 
+/// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Status {
     Http(u16),
     Exit(i32),
-    /// Of Redis or a tool.
+    /// Redis or a tool returned a result.
     Result,
     Error(ErrorOrigin),
     /// `redis-cli` printed an error, and its exit code is 0.
     PrintedError(ErrorOrigin),
-    /// The request may have been carried out.
+    /// No answer came, but the request may have been executed.
     NoAnswer,
     /// The request was not delivered, so it is safe to send it again.
     NotSent,
 }
 
-/// What an error refuses.
+/// The stage at which a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum ErrorOrigin {
-    /// What the step asks about.
+    /// The request itself was refused. This is the error that a step usually asks about.
     Request,
     Connection,
     Login,
-    /// The arguments of the command.
+    /// The arguments of the command are wrong.
     Syntax,
-    /// A command that no Redis has.
+    /// No version of Redis has a command of this name.
     Name,
-    /// Nothing: Redis ran the command, and it failed, for example on a missing key.
+    /// Redis accepted the command, which then failed, for example on a missing key.
     Execution,
 }
 
 impl ErrorOrigin {
-    /// Of an error that Redis sent.
+    /// Classifies an error that Redis sent. `command` is `None` if the command is not known.
     pub(super) fn of(error: &str, command: Option<&Command>) -> Self {
         let error = error.to_lowercase();
-        let begins_with = |starts: &[&str]| starts.iter().any(|start| error.starts_with(start));
         let is_made_up = command
             .is_some_and(|command| !command.is_of_module() && !Command::is_name(&command.name()));
-        if begins_with(&["wrongpass", "noauth", "err invalid password"]) {
+        let is_refusal = starts_with_any(&error, &REFUSAL_CODES)
+            || REFUSAL_WORDS.iter().any(|words| error.contains(words));
+
+        if starts_with_any(&error, &LOGIN_ERRORS) {
             Self::Login
-        } else if begins_with(&["denied", "err max number of clients"]) {
+        } else if starts_with_any(&error, &CONNECTION_ERRORS) {
             Self::Connection
-        } else if begins_with(&[
-            "err wrong number of arguments",
-            "err syntax error",
-            "err unknown subcommand",
-            "err unknown option",
-        ]) {
+        } else if starts_with_any(&error, &SYNTAX_ERRORS) {
             Self::Syntax
-        } else if begins_with(&["err unknown command"]) && is_made_up {
+        } else if error.starts_with("err unknown command") && is_made_up {
             Self::Name
-        } else if begins_with(&REFUSALS)
-            || WORDS_OF_REFUSAL.iter().any(|words| error.contains(words))
-        {
+        } else if is_refusal {
             Self::Request
         } else {
             Self::Execution
         }
     }
+}
+
+fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| text.starts_with(prefix))
 }
 
 impl Status {
@@ -122,7 +137,7 @@ impl Status {
         matches!(self, Self::NoAnswer | Self::NotSent)
     }
 
-    /// The HTTP status or the exit code.
+    /// Returns the HTTP status or the exit code, if the request has either.
     pub(super) fn code(self) -> Option<i32> {
         match self {
             Self::Http(status) => Some(status.into()),
@@ -132,7 +147,8 @@ impl Status {
         }
     }
 
-    /// Why this error does not show that Redis refuses the command.
+    /// Explains why this error does not prove that Redis refuses the command. Returns `None` for a
+    /// true refusal, and for any status that is not an error of Redis.
     pub(in crate::scenario::steps) fn doubt(self) -> Option<&'static str> {
         let (Self::Error(origin) | Self::PrintedError(origin)) = self else { return None };
         match origin {
@@ -157,31 +173,37 @@ impl Status {
     }
 }
 
-/// What was asked, as far as that changes how the answer is read or what to fix.
+/// The kind of a request. It decides how the answer is read, and which fix a failure suggests.
 #[derive(Clone, Debug)]
 pub(super) enum Kind {
     Other,
+    /// A Redis command.
     Command(Command),
-    /// A command for a shell.
+    /// A shell command.
     Script(String),
+    /// The setting with this name.
     Setting(String),
     Log,
-    /// How many answers there are.
+    /// The number of answers to another request.
     Number,
     /// An object of the manifests.
     Object(Arc<Object>),
-    /// The fields of one document of YAML or JSON have lines.
+    /// A file. If it is a single YAML or JSON document, the object gives the lines of its fields.
     File(Option<Arc<Object>>),
     /// An object or a file that does not exist, perhaps with a reason to doubt its name.
     Missing(Option<String>),
 }
 
 impl Kind {
+    /// Returns the object of the manifests, or the parsed file.
     pub(super) fn document(&self) -> Option<&Object> {
-        if let Self::Object(object) | Self::File(Some(object)) = self { Some(object) } else { None }
+        match self {
+            Self::Object(object) | Self::File(Some(object)) => Some(object),
+            _ => None,
+        }
     }
 
-    /// The Redis command, also if `redis-cli` sent it.
+    /// Returns the Redis command, also if a script sent it with `redis-cli`.
     pub(super) fn command(&self) -> Option<Command> {
         match self {
             Self::Command(command) => Some(command.clone()),
@@ -190,41 +212,47 @@ impl Kind {
         }
     }
 
+    /// Returns the name of the setting that is read, directly or with `CONFIG GET`.
     pub(super) fn setting(&self) -> Option<String> {
-        if let Self::Setting(name) = self { Some(name.clone()) } else { self.command()?.setting() }
+        match self {
+            Self::Setting(name) => Some(name.clone()),
+            _ => self.command()?.setting(),
+        }
     }
 
+    /// Whether the request is a script that calls `redis-cli`.
     pub(super) fn has_cli(&self) -> bool {
         matches!(self, Self::Script(script) if Command::has_cli(script))
     }
 
-    /// Whether it is one of these Redis commands.
+    /// Whether the request is one of these Redis commands. Spaces separate the names, and `|`
+    /// precedes a subcommand.
     pub(super) fn is(&self, names: &str) -> bool {
         self.command().is_some_and(|command| command.is(names))
     }
 
-    /// Of the whole answer.
+    /// Returns the unit and the special values of the answer as a whole.
     pub(super) fn meaning(&self) -> Meaning {
-        match self {
-            Self::Setting(name) => Meaning::of_setting(name),
-            _ => {
-                self.command().map_or_else(|| self.meaning_of_output(), |command| command.meaning())
-            }
+        if let Self::Setting(name) = self {
+            return Meaning::of_setting(name);
+        }
+        match self.command() {
+            Some(command) => command.meaning(),
+            None => self.meaning_of_output(),
         }
     }
 
-    /// A script that only prints a variable has the unit of its name.
+    /// If a script only prints a variable, the name of that variable gives the unit.
     fn meaning_of_output(&self) -> Meaning {
         let Self::Script(script) = self else { return Meaning::UNKNOWN };
-        let ["printenv" | "echo", word] = script.split_whitespace().collect::<Vec<_>>()[..] else {
-            return Meaning::UNKNOWN;
-        };
-        Meaning {
-            unit: Meaning::of_field(word.trim_matches(['"', '$', '{', '}'])).unit,
-            ..Meaning::UNKNOWN
-        }
+        let words: Vec<&str> = script.split_whitespace().collect();
+        let ["printenv" | "echo", argument] = words[..] else { return Meaning::UNKNOWN };
+
+        let variable = argument.trim_matches(['"', '$', '{', '}']);
+        Meaning { unit: Meaning::of_field(variable).unit, ..Meaning::UNKNOWN }
     }
 
+    /// Returns the system of units in which the answer writes its sizes.
     pub(super) fn units(&self) -> Units {
         match self.document() {
             Some(object) if object.json["services"].is_object() => Units::Compose,
@@ -234,10 +262,10 @@ impl Kind {
     }
 }
 
-/// A request to one receiver.
+/// The request and the receiver that an answer comes from. Its methods build the answer.
 #[derive(Clone, Debug)]
 pub(in crate::scenario::steps) struct Origin {
-    /// `GET http://shop/`, `redis-0`, `maxmemory on redis-1`.
+    /// The name in messages: `GET http://shop/`, `redis-0`, `maxmemory on redis-1`.
     pub(in crate::scenario::steps) title: String,
     /// Where the receiver or the setting is in the manifests.
     pub(in crate::scenario::steps) place: Option<Place>,
@@ -245,11 +273,12 @@ pub(in crate::scenario::steps) struct Origin {
 }
 
 impl Origin {
-    /// An answer of which only the text is known.
+    /// Builds an answer from a status and plain text.
     pub(super) fn answer(&self, status: Status, text: &str) -> Answer {
         Answer { status, ..self.typed(Typed::of_text(text.trim())) }
     }
 
+    /// Builds a successful answer with this value.
     pub(super) fn typed(&self, value: Typed) -> Answer {
         Answer {
             origin: self.clone(),
@@ -268,47 +297,56 @@ impl Origin {
         }
     }
 
-    /// `None` is a setting that Redis does not know.
+    /// Builds the answer for the value of a setting. `None` means that Redis has no such setting.
     pub(super) fn setting(&self, value: Option<&str>) -> Answer {
-        self.typed(match value {
+        let value = match value {
             None => Typed::new(Shape::Nothing, NIL),
             Some(text) if self.kind.meaning().nothing == Nothing::Unset("") => Typed::text(text),
             Some(text) => Typed::reported(text),
-        })
+        };
+        self.typed(value)
     }
 
-    /// The answer to a Redis command. That to `CONFIG GET` is the value, and that to `SCAN` the
-    /// items.
+    /// Builds the answer to a Redis command. Its value is the whole reply, except that `CONFIG GET`
+    /// gives only the setting's value, and a scan gives only the items.
     pub(super) fn reply(&self, command: &Command, tree: &Tree) -> Answer {
-        let page = if let (Tree::List(parts), Some(_)) = (tree, command.cursor()) {
-            &parts[..]
-        } else {
-            &[]
+        let scan_parts: &[Tree] = match tree {
+            Tree::List(parts) if command.cursor().is_some() => &parts[..],
+            _ => &[],
         };
-        let whole = Typed::of_reply(tree, command.layout().filter(|_| page.is_empty()));
-        let mut answer = match (page, &whole.shape) {
-            ([cursor, items], _) => self.page(command, cursor, items),
+        let layout = if scan_parts.is_empty() { command.layout() } else { None };
+        let whole = Typed::of_reply(tree, layout);
+
+        let mut answer = match (scan_parts, &whole.shape) {
+            ([cursor, items], _) => self.scan_page(command, cursor, items),
             (_, Shape::Map(fields)) if command.setting().is_some() => {
                 self.setting(fields.first().map(|(_, value)| value.text.as_str()))
             }
             _ => self.typed(whole.clone()),
         };
-        // It sends a denial as a text, which a step may also compare.
+
+        // `ACL DRYRUN` reports a denial as ordinary text, which a step may also compare.
         if command.is("ACL|DRYRUN") && whole.text != "OK" {
             answer.status = Status::Error(ErrorOrigin::Request);
             answer.is_expected_error = true;
         }
+
         let has_default_count = command.is("ACL|LOG SLOWLOG|GET") && command.bytes().len() == 2;
-        if has_default_count && whole.items().is_some_and(|entries| entries.len() == 10) {
+        let may_be_cut = whole.items().is_some_and(|entries| entries.len() == DEFAULT_LOG_ENTRIES);
+        if has_default_count && may_be_cut {
             answer.gap =
                 Some(format!("these are only the last 10 entries; send \"{command} 1000\""));
         }
-        answer.value.alias = Some(whole.text.clone()).filter(|text| *text != answer.text);
-        Answer { text: whole.text.clone(), reply: Some((whole, tree.flat().to_json())), ..answer }
+
+        answer.value.alias = (whole.text != answer.text).then(|| whole.text.clone());
+        answer.text.clone_from(&whole.text);
+        answer.reply = Some((whole, tree.flat().to_json()));
+        answer
     }
 
-    fn page(&self, command: &Command, cursor: &Tree, items: &Tree) -> Answer {
+    fn scan_page(&self, command: &Command, cursor: &Tree, items: &Tree) -> Answer {
         let mut value = Typed::of_reply(items, command.layout());
+
         // A scan may return an item twice.
         let mut seen = HashSet::new();
         match &mut value.shape {
@@ -316,121 +354,155 @@ impl Origin {
             Shape::Map(fields) => fields.retain(|(name, _)| seen.insert(name.clone())),
             _ => {}
         }
-        let is_whole =
+
+        let mut answer = self.typed(value);
+        let is_whole_scan =
             command.begins_at_first_page() && cursor.flat().text().as_deref() == Some("0");
-        let gap = "this is only a part of the scan; begin at the cursor 0, and narrow it with \
-                   MATCH or raise its COUNT";
-        Answer { gap: (!is_whole).then(|| gap.into()), ..self.typed(value) }
+        if !is_whole_scan {
+            let reason = "this is only a part of the scan; begin at the cursor 0, and narrow it \
+                          with MATCH or raise its COUNT";
+            answer.gap = Some(reason.into());
+        }
+        answer
     }
 
-    /// The answer of a command for a shell.
+    /// Builds the answer of a shell command.
     pub(super) fn output(&self, code: i32, output: &str, standard_error: &str) -> Answer {
         let script = if let Kind::Script(script) = &self.kind { script.as_str() } else { "" };
-        // With `2>&1`, the warning about `-a` stands before the reply.
-        let first_line = output.split_once('\n').filter(|_| self.kind.command().is_some());
-        let (warning, output) = first_line
-            .filter(|(line, _)| line.starts_with("Warning: Using a password"))
-            .unwrap_or(("", output));
-        let answer =
-            self.printed(code, output, &(shell::without_reports(standard_error) + warning));
-        let gap =
-            gap_in_output(script, output).filter(|_| answer.status.is_success()).map(Into::into);
-        Answer {
-            hidden_error: shell::hidden_error(script, code, output, standard_error),
-            gap,
-            ..answer
+
+        // With `2>&1`, the warning of `redis-cli -a` comes before the reply.
+        let (warning, output) = match output.split_once('\n') {
+            Some((first_line, rest))
+                if first_line.starts_with("Warning: Using a password")
+                    && self.kind.command().is_some() =>
+            {
+                (first_line, rest)
+            }
+            _ => ("", output),
+        };
+        let diagnostics = shell::without_reports(standard_error) + warning;
+
+        let mut answer = self.parse_output(code, output, &diagnostics);
+        if answer.status.is_success() {
+            answer.gap = why_output_is_incomplete(script, output).map(Into::into);
         }
+        answer.hidden_error = shell::hidden_error(script, code, output, standard_error);
+        answer
     }
 
-    fn printed(&self, code: i32, output: &str, standard_error: &str) -> Answer {
+    /// Reads the status and the value from the output of a shell command. The output of `redis-cli`
+    /// is read like the reply that it prints.
+    fn parse_output(&self, code: i32, output: &str, standard_error: &str) -> Answer {
         if code != 0 {
             return self.answer(Status::Exit(code), &[output, standard_error].concat());
         }
-        let has_cli = self.kind.has_cli();
-        let error = output
-            .lines()
-            .map(|line| line.trim_start_matches("(error) "))
-            .find(|line| has_cli && is_error_of_redis(line));
-        let status = error
-            .map_or(Status::Exit(0), |error| Status::PrintedError(ErrorOrigin::of(error, None)));
+
+        let status = if self.kind.has_cli() { status_of_cli(output) } else { Status::Exit(0) };
         let mut answer =
             Answer { standard_error: standard_error.into(), ..self.answer(status, output) };
-        if self.kind.setting().is_some() && answer.text.is_empty() {
-            answer.value = self.setting(None).value;
+
+        // `CONFIG GET` prints the name before the value, and nothing for an unknown setting.
+        if let Some(name) = self.kind.setting() {
+            if answer.text.is_empty() {
+                answer.value = self.setting(None).value;
+            }
+            if let Some(value) = answer.text.strip_prefix(&name) {
+                answer.value = self.setting(Some(value.trim())).value;
+                answer.value.alias = Some(answer.text.clone());
+            }
         }
-        if let Some(value) = self.kind.setting().and_then(|name| answer.text.strip_prefix(&name)) {
-            answer.value = Typed {
-                alias: Some(answer.text.clone()),
-                ..self.setting(Some(value.trim())).value
-            };
-        }
-        if let Some(command) =
-            self.kind.command().filter(|command| status.is_success() && command.has_flat_list())
+
+        if let Some(command) = self.kind.command()
+            && status.is_success()
+            && command.has_flat_list()
         {
-            answer.value.shape = Typed::of_reply(&printed_list(output), command.layout()).shape;
+            answer.value.shape =
+                Typed::of_reply(&parse_printed_list(output), command.layout()).shape;
         }
         answer
     }
 }
 
-/// Why the output of a script is not the whole answer, and the remedy.
-fn gap_in_output(script: &str, output: &str) -> Option<&'static str> {
-    match Command::last_of_script(script) {
-        _ if output.contains(LEFT_OUT) => {
-            Some("the middle of this long output was not kept; narrow it, for example with grep")
-        }
-        Some(command) if command.scope() == Some(Scope::LastWrite) => Some(
-            "each redis-cli has a new connection, so it waits for no write; send both commands \
-             with: is sent to Redis",
-        ),
-        Some(command) if command.cursor().is_some() && !output.starts_with("0\n") => {
-            Some("this is only a part of the scan; send the command with: is sent to Redis")
-        }
-        _ => None,
+/// Returns the status of a `redis-cli` that has exited with 0, as it also does after an error.
+fn status_of_cli(output: &str) -> Status {
+    let error = output
+        .lines()
+        .map(|line| line.trim_start_matches("(error) "))
+        .find(|line| is_error_of_redis(line));
+    match error {
+        Some(error) => Status::PrintedError(ErrorOrigin::of(error, None)),
+        None => Status::Exit(0),
     }
 }
 
-/// `redis-cli` prints each item on a line. An empty line is nil, and a single one is an empty list.
-fn printed_list(output: &str) -> Tree {
-    let item = |line: &str| {
-        Tree::Leaf(if line.is_empty() {
-            traffic::Value::Nil
-        } else {
-            traffic::Value::Status(line.into())
-        })
-    };
-    Tree::List(output.lines().filter(|_| output != "\n").map(item).collect())
+/// Explains why the output of a script is not the whole answer, and what to do about it. Returns
+/// `None` if the output is complete.
+fn why_output_is_incomplete(script: &str, output: &str) -> Option<&'static str> {
+    if output.contains(LEFT_OUT) {
+        return Some(
+            "the middle of this long output was not kept; narrow it, for example with grep",
+        );
+    }
+
+    let command = Command::last_of_script(script)?;
+    if command.scope() == Some(Scope::LastWrite) {
+        return Some(
+            "each redis-cli has a new connection, so it waits for no write; send both commands \
+             with: is sent to Redis",
+        );
+    }
+    if command.cursor().is_some() && !output.starts_with("0\n") {
+        return Some("this is only a part of the scan; send the command with: is sent to Redis");
+    }
+    None
 }
 
+/// Parses a list as `redis-cli` prints it, with one item on each line. An empty line is nil, but an
+/// output of just one empty line is an empty list.
+fn parse_printed_list(output: &str) -> Tree {
+    if output == "\n" {
+        return Tree::List(Vec::new());
+    }
+
+    let mut items = Vec::new();
+    for line in output.lines() {
+        let value =
+            if line.is_empty() { traffic::Value::Nil } else { traffic::Value::Status(line.into()) };
+        items.push(Tree::Leaf(value));
+    }
+    Tree::List(items)
+}
+
+/// The answer of one receiver to one request.
 #[derive(Clone, Debug)]
 pub(in crate::scenario::steps) struct Answer {
     pub(in crate::scenario::steps) origin: Origin,
     pub(in crate::scenario::steps) status: Status,
-    /// All that came back.
+    /// The whole answer as text.
     pub(in crate::scenario::steps) text: String,
-    /// What a check compares.
+    /// The value that a check compares.
     pub(super) value: Typed,
-    /// The whole reply of Redis, into which JSON pointers lead, and the same as RESP 2 gives it.
+    /// The whole reply of Redis in two forms: typed, for JSON pointers, and as RESP 2 gives it.
     pub(super) reply: Option<(Typed, Value)>,
-    /// Why this is not the whole answer, and the remedy.
+    /// If this is not the whole answer: the reason, and what to do about it.
     pub(super) gap: Option<String>,
-    /// What failed within a shell command, and the remedy.
+    /// If a part of a shell command failed: that failure, and what to do about it.
     pub(super) hidden_error: Option<String>,
-    /// It lists a key that does not exist, and that no earlier answer has shown.
+    /// Whether the command lists a key that does not exist, and that no earlier answer has shown.
     pub(super) is_of_unknown_key: bool,
-    /// It is nil or empty, for a key that the scenario has written or found before.
+    /// Whether the answer is nil or empty, for a key that the scenario has written or found before.
     pub(super) is_of_removed_key: bool,
-    /// Of a command that succeeded. It is no part of the answer.
+    /// The standard error of a shell command that succeeded. Checks do not compare it.
     pub(super) standard_error: String,
     pub(super) headers: Vec<(String, String)>,
-    /// With the time to connect.
+    /// How long the request took, including the time to connect.
     pub(super) took: Duration,
-    /// Whether a step has said that this answer is no success.
+    /// Whether a step has stated that this answer is not a success.
     pub(super) is_expected_error: bool,
 }
 
 impl Answer {
-    /// The request and its status, without the text.
+    /// Describes the request and its status, without the text of the answer.
     pub(super) fn head(&self) -> String {
         let status = match self.status {
             Status::Http(status) => format!("status {status}"),
@@ -447,25 +519,27 @@ impl Answer {
         }
     }
 
+    /// Describes the request, its status and the beginning of the answer's text.
     pub(super) fn describe(&self, redactor: &Redactor) -> String {
         format!("{}: {}", self.head(), shown(&self.text, redactor))
     }
 
-    /// The value of each line with this header.
+    /// Returns all values of the HTTP header with this name.
     pub(super) fn header(&self, name: &str) -> Vec<&str> {
         self.headers
             .iter()
-            .filter(|(own, _)| own.eq_ignore_ascii_case(name))
+            .filter(|(header, _)| header.eq_ignore_ascii_case(name))
             .map(|(_, value)| value.as_str())
             .collect()
     }
 }
 
-/// A text for a message. Passwords are taken out first, because the cut could split one.
+/// Redacts and shortens a text for a message. Passwords are removed first, because the cut could
+/// split one.
 pub(super) fn shown(text: &str, redactor: &Redactor) -> String {
     redactor.learn_from_output(text.as_bytes());
     let mut text = redactor.text(text).replace('\r', "");
-    if let Some((cut, _)) = text.char_indices().nth(SHOWN) {
+    if let Some((cut, _)) = text.char_indices().nth(MAX_SHOWN_CHARS) {
         text.replace_range(cut.., "…");
     }
     if text.is_empty() { "(empty)".into() } else { text }

@@ -5,43 +5,52 @@ use crate::survival::traffic::HttpAnswer;
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use std::io::{self, Read};
 
-/// The most bytes of a decoded body.
-const LONGEST: u64 = 64 * 1024 * 1024;
+const MAX_DECODED_BYTES: u64 = 64 * 1024 * 1024;
 
-/// A body that cannot be decoded leaves its status and its headers to check.
+/// Converts an HTTP response to an answer. If the body cannot be decoded, steps can still check the
+/// status and the headers.
 pub(super) fn answer(origin: &Origin, http: HttpAnswer) -> Answer {
     let head = Answer { headers: http.headers, ..origin.answer(Status::Http(http.status), "") };
+
+    // The header lists the codings in the order in which they were applied.
     let codings = head.header("content-encoding").join(",").to_lowercase();
-    match codings.rsplit(',').map(str::trim).try_fold(http.body, decoded) {
-        Ok(body) => {
-            let text = String::from_utf8_lossy(&body);
-            let gap = text
-                .contains('\0')
-                .then(|| "the body is no text; check its status or a header".into());
-            Answer { gap, headers: head.headers, ..origin.answer(head.status, &text) }
-        }
-        Err(error) => Answer {
-            gap: Some(format!(
+    let body = match codings.rsplit(',').map(str::trim).try_fold(http.body, decode) {
+        Ok(body) => body,
+        Err(error) => {
+            let reason = format!(
                 "the body cannot be decoded: {error}; send the header Accept-Encoding: identity"
-            )),
-            ..head
-        },
+            );
+            return Answer { gap: Some(reason), ..head };
+        }
+    };
+
+    let text = String::from_utf8_lossy(&body);
+    let mut answer = Answer { headers: head.headers, ..origin.answer(head.status, &text) };
+    if text.contains('\0') {
+        answer.gap = Some("the body is no text; check its status or a header".into());
     }
+    answer
 }
 
-fn decoded(body: Vec<u8>, coding: &str) -> io::Result<Vec<u8>> {
+/// Undoes one coding of the header `Content-Encoding`.
+fn decode(body: Vec<u8>, coding: &str) -> io::Result<Vec<u8>> {
+    if body.is_empty() {
+        return Ok(body);
+    }
     match coding {
-        _ if body.is_empty() => Ok(body),
         "" | "identity" => Ok(body),
-        "gzip" | "x-gzip" => read(MultiGzDecoder::new(&body[..])),
-        "deflate" => read(ZlibDecoder::new(&body[..])),
+        "gzip" | "x-gzip" => read_bounded(MultiGzDecoder::new(&body[..])),
+        "deflate" => read_bounded(ZlibDecoder::new(&body[..])),
         _ => Err(io::Error::other(format!("{coding} is not supported"))),
     }
 }
 
-fn read(decoder: impl Read) -> io::Result<Vec<u8>> {
-    let mut bounded = decoder.take(LONGEST);
+fn read_bounded(decoder: impl Read) -> io::Result<Vec<u8>> {
+    let mut bounded = decoder.take(MAX_DECODED_BYTES);
     let mut body = Vec::new();
     bounded.read_to_end(&mut body)?;
-    if bounded.limit() == 0 { Err(io::Error::other("it has more than 64 MiB")) } else { Ok(body) }
+    if bounded.limit() == 0 {
+        return Err(io::Error::other("it has more than 64 MiB"));
+    }
+    Ok(body)
 }

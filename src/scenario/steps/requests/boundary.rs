@@ -1,97 +1,114 @@
-//! Whether a text that was found is the thing itself. `ann` is no item of a list with `joanna`, and
-//! `10` is not in `100`.
+//! Decides whether a text that `contains` has found stands alone, or is a part of something longer.
+//!
+//! A plain substring search would find `ann` in a list with `joanna`, and `10` in `100`. Neither
+//! should make a check pass.
 
 use super::{answer::Kind, part::Seen, truth::Truth, typed::Shape};
 use crate::base::products::mentions_redis_with;
 
-/// They turn a word into its opposite.
+/// Prefixes that turn a word into its opposite.
 const NEGATIONS: [&str; 9] = ["de", "dis", "in", "no", "non", "non-", "not-", "not_", "un"];
 
-/// One place at which a text has what is wanted.
-struct Hit<'t> {
+/// One occurrence of the wanted text, with the text on either side of it.
+struct TextMatch<'t> {
     before: &'t str,
     wanted: &'t str,
     after: &'t str,
 }
 
-/// For a text that has what is wanted.
+/// Returns [`Truth::Yes`] if at least one occurrence of `wanted` in `text` stands alone. The caller
+/// has already found that `text` contains `wanted`.
 pub(super) fn stands_alone(text: &str, wanted: &str, seen: &Seen, kind: &Kind) -> Truth {
-    let is_collection =
-        seen.value.items().is_some() || seen.value.has_parts() && kind.command().is_some();
-    let is_version = seen.name == "image"
-        || [seen.name.as_str(), wanted]
-            .iter()
-            .any(|text| text.contains("version") || mentions_redis_with(text, ":"));
-    // In a body or a log, a denial may mean lone digits as a part of a number, such as that of a
-    // card.
-    let has_numbers = is_collection || kind.setting().is_some() || wanted.contains([':', '=', ' ']);
-    // `loading:0` is not about `async_loading` if there is a `loading`.
-    let has_own_field =
+    let is_structured_reply = seen.value.has_parts() && kind.command().is_some();
+    let is_collection = seen.value.items().is_some() || is_structured_reply;
+    let is_version =
+        seen.name == "image" || suggests_version(&seen.name) || suggests_version(wanted);
+    let is_field_of_document = kind.document().is_some() && wanted.contains(": ");
+    let is_name = matches!(seen.value.shape, Shape::Set(_)) || is_field_of_document;
+    // `loading:0` is not about `async_loading` if there is a field `loading`.
+    let has_exact_field =
         wanted.find([':', '=']).is_some_and(|end| end > 0 && begins_a_word(text, &wanted[..=end]));
-    let is_name = matches!(seen.value.shape, Shape::Set(_))
-        || kind.document().is_some() && wanted.contains(": ");
-    let mut truth = if has_numbers {
+
+    // In a body or a log, a negated check for bare digits may be about a part of a longer number,
+    // such as a card number.
+    let means_whole_number =
+        is_collection || kind.setting().is_some() || wanted.contains([':', '=', ' ']);
+    let mut truth = if means_whole_number {
         Truth::vacuous(
             "it has this text only as a part of another number or id; write the whole of it",
         )
     } else {
         Truth::Neither
     };
+
     for (start, _) in text.match_indices(wanted) {
-        let hit = Hit { before: &text[..start], wanted, after: &text[start + wanted.len()..] };
-        let is_other_number = hit.is_in_longer_number() || hit.has_fraction() && !is_version;
-        if is_other_number || has_own_field && hit.before.ends_with(is_of_word) {
+        let hit =
+            TextMatch { before: &text[..start], wanted, after: &text[start + wanted.len()..] };
+        let is_other_number = hit.is_in_longer_number() || (hit.has_fraction() && !is_version);
+        let is_other_field = has_exact_field && hit.before.ends_with(is_word_char);
+        if is_other_number || is_other_field {
             continue;
         }
+
         let is_other_item = is_collection && hit.is_in_longer_item();
-        truth = if hit.is_negated() {
-            Truth::unknown(
+        let is_other_name = is_name && hit.is_in_longer_name();
+        if hit.is_negated() {
+            truth = Truth::unknown(
                 "it has this word only as a part of its opposite; compare the whole value, or \
                  write the whole word",
-            )
-        } else if is_other_item || is_name && hit.is_in_longer_name() {
-            Truth::unknown(
+            );
+        } else if is_other_item || is_other_name {
+            truth = Truth::unknown(
                 "it has this text only as a part of a longer item; write the whole item, or a \
                  prefix such as \"user:\"",
-            )
+            );
         } else {
             return Truth::Yes;
-        };
+        }
     }
     truth
 }
 
-pub(super) fn begins_a_word(text: &str, wanted: &str) -> bool {
-    text.match_indices(wanted).any(|(start, _)| !text[..start].ends_with(is_of_word))
+fn suggests_version(text: &str) -> bool {
+    text.contains("version") || mentions_redis_with(text, ":")
 }
 
-fn is_of_word(letter: char) -> bool {
+/// Whether `wanted` occurs in `text` at the start of a word.
+pub(super) fn begins_a_word(text: &str, wanted: &str) -> bool {
+    text.match_indices(wanted).any(|(start, _)| !text[..start].ends_with(is_word_char))
+}
+
+fn is_word_char(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
-impl Hit<'_> {
-    /// Whether characters of this class go on at either end, after the joint.
-    fn continues(&self, class: fn(char) -> bool, joint: &str) -> bool {
-        let left = self.wanted.starts_with(class)
-            && self.before.strip_suffix(joint).is_some_and(|rest| rest.ends_with(class));
-        let right = self.wanted.ends_with(class)
-            && self.after.strip_prefix(joint).is_some_and(|rest| rest.starts_with(class));
-        left || right
+impl TextMatch<'_> {
+    /// Whether the match begins or ends with a character of this class, and the text goes on with
+    /// the same class on the other side of `separator`.
+    fn continues(&self, class: fn(char) -> bool, separator: &str) -> bool {
+        let continues_left = self.wanted.starts_with(class)
+            && self.before.strip_suffix(separator).is_some_and(|rest| rest.ends_with(class));
+        let continues_right = self.wanted.ends_with(class)
+            && self.after.strip_prefix(separator).is_some_and(|rest| rest.starts_with(class));
+        continues_left || continues_right
     }
 
-    /// `10` in `100`, `0.10` or `-10`.
+    /// True for `10` in `100`, `0.10` or `-10`.
     fn is_in_longer_number(&self) -> bool {
+        if self.continues(char::is_numeric, "") {
+            return true;
+        }
+
         let is_fraction =
             self.before.strip_suffix('.').is_some_and(|rest| rest.ends_with(char::is_numeric));
         let is_negative = self
             .before
             .strip_suffix('-')
             .is_some_and(|rest| !rest.ends_with(char::is_alphanumeric));
-        self.continues(char::is_numeric, "")
-            || self.wanted.starts_with(char::is_numeric) && (is_fraction || is_negative)
+        self.wanted.starts_with(char::is_numeric) && (is_fraction || is_negative)
     }
 
-    /// `10` in `10.5`, but not in `10.00` or `10.2.4`.
+    /// True for `10` in `10.5`, but not in `10.00` or `10.2.4`.
     fn has_fraction(&self) -> bool {
         let Some(rest) = self.after.strip_prefix('.') else { return false };
         let digits = rest
@@ -99,32 +116,34 @@ impl Hit<'_> {
             .next()
             .unwrap_or_default()
             .trim_end_matches('.');
-        let is_integer = self.wanted.ends_with(char::is_numeric)
+
+        let ends_with_integer = self.wanted.ends_with(char::is_numeric)
             && !self.wanted.trim_end_matches(char::is_numeric).ends_with('.');
-        is_integer && !digits.contains('.') && digits.contains(|digit| digit != '0')
+        let is_nonzero_fraction = !digits.contains('.') && digits.contains(|digit| digit != '0');
+        ends_with_integer && is_nonzero_fraction
     }
 
-    /// `healthy` in `unhealthy`.
+    /// True for `healthy` in `unhealthy`.
     fn is_negated(&self) -> bool {
-        let start = self
+        let prefix = self
             .before
             .rsplit(|letter: char| !letter.is_alphabetic() && !"-_".contains(letter))
             .next()
             .unwrap_or_default();
         self.wanted.starts_with(char::is_alphabetic)
-            && NEGATIONS.iter().any(|negation| negation.eq_ignore_ascii_case(start))
+            && NEGATIONS.iter().any(|negation| negation.eq_ignore_ascii_case(prefix))
     }
 
-    /// `ann` in `joanna`, and `user:1` in `user:1:old`.
+    /// True for `ann` in `joanna`, and for `user:1` in `user:1:old`.
     fn is_in_longer_item(&self) -> bool {
         let has_suffix =
             self.after.starts_with(|next: char| next.is_alphabetic() || ":_-".contains(next));
-        self.continues(char::is_alphabetic, "")
-            || self.wanted.ends_with(char::is_numeric) && has_suffix
+        let is_id_with_suffix = self.wanted.ends_with(char::is_numeric) && has_suffix;
+        self.continues(char::is_alphabetic, "") || is_id_with_suffix
     }
 
-    /// `admin` in `admin-readonly`.
+    /// True for `admin` in `admin-readonly`.
     fn is_in_longer_name(&self) -> bool {
-        ["", "-", "_"].iter().any(|joint| self.continues(char::is_alphabetic, joint))
+        ["", "-", "_"].iter().any(|separator| self.continues(char::is_alphabetic, separator))
     }
 }

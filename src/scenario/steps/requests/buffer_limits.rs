@@ -1,5 +1,7 @@
-//! Lets a step write `client-output-buffer-limit` as a config file does. Redis reports all classes
-//! at once, in bytes.
+//! Lets a step write `client-output-buffer-limit` as a config file does.
+//!
+//! A config file has one line for each client class, with sizes such as `32mb`. Redis reports all
+//! classes at once, in bytes.
 
 use super::{part::Seen, typed::Typed};
 use crate::{
@@ -7,48 +9,56 @@ use crate::{
     scenario::steps::words::{Comparison, Value},
 };
 
-const NAME: &str = "client-output-buffer-limit";
-/// The class, the hard limit, the soft limit and its seconds.
-const WORDS_OF_CLASS: usize = 4;
+const SETTING: &str = "client-output-buffer-limit";
+/// A class has four words: its name, the hard limit, the soft limit and the soft limit's seconds.
+const WORDS_PER_CLASS: usize = 4;
 
-/// Both sides in one spelling. `None` if the comparison is not about the text of this setting.
+/// Rewrites the comparison and the reported value to the same spelling. Returns `None` if the
+/// comparison is not about the text of this setting.
 pub(super) fn in_bytes(comparison: &Comparison, seen: &Seen) -> Option<(Comparison, Seen)> {
-    if seen.name != NAME {
+    if seen.name != SETTING {
         return None;
     }
 
-    let mut limits = spelled(&seen.value.text);
+    let mut limits = normalize(&seen.value.text);
     let comparison = match comparison {
         Comparison::Is(wanted) | Comparison::HasAt(wanted, _) => {
-            let text = spelled(&wanted.text);
-            limits = of_named_classes(&limits, &text).unwrap_or(limits);
+            let text = normalize(&wanted.text);
+            limits = select_classes(&limits, &text).unwrap_or(limits);
             Comparison::Is(Value { text, is_number: wanted.is_number })
         }
-        Comparison::Contains(text) if text != NAME => Comparison::Contains(spelled(text)),
+        Comparison::Contains(text) if text != SETTING => Comparison::Contains(normalize(text)),
         Comparison::Matches(pattern) => {
-            Comparison::Matches(pattern.split('*').map(spelled).collect::<Vec<_>>().join("*"))
+            let pieces: Vec<String> = pattern.split('*').map(normalize).collect();
+            Comparison::Matches(pieces.join("*"))
         }
         _ => return None,
     };
-    Some((comparison, Seen { value: Typed::text(limits), name: seen.name.clone(), ..*seen }))
+
+    let seen = Seen { value: Typed::text(limits), name: seen.name.clone(), ..*seen };
+    Some((comparison, seen))
 }
 
-fn spelled(text: &str) -> String {
-    let words = text.split(' ').filter(|word| *word != NAME);
-    let words: Vec<String> = words
-        .map(|word| {
-            bytes(word).map_or_else(|| word.replace("slave", "replica"), |size| size.to_string())
-        })
-        .collect();
+/// Drops the name of the setting, converts sizes to bytes, and writes `replica` for `slave`.
+fn normalize(text: &str) -> String {
+    let mut words = Vec::new();
+    for word in text.split(' ').filter(|word| *word != SETTING) {
+        match bytes(word) {
+            Some(size) => words.push(size.to_string()),
+            None => words.push(word.replace("slave", "replica")),
+        }
+    }
     words.join(" ")
 }
 
-/// The limits of the classes that `wanted` names, in its order.
-fn of_named_classes(limits: &str, wanted: &str) -> Option<String> {
+/// Returns the limits of the classes that `wanted` names, in the same order. Returns `None` if
+/// `limits` lacks one of these classes.
+fn select_classes(limits: &str, wanted: &str) -> Option<String> {
     let words: Vec<&str> = limits.split(' ').collect();
-    let mut named = Vec::new();
-    for name in wanted.split(' ').step_by(WORDS_OF_CLASS) {
-        named.extend_from_slice(words.chunks(WORDS_OF_CLASS).find(|class| class[0] == name)?);
+    let mut selected = Vec::new();
+    for name in wanted.split(' ').step_by(WORDS_PER_CLASS) {
+        let class = words.chunks(WORDS_PER_CLASS).find(|class| class[0] == name)?;
+        selected.extend_from_slice(class);
     }
-    Some(named.join(" "))
+    Some(selected.join(" "))
 }

@@ -1,5 +1,7 @@
-//! The cookies of a scenario's HTTP requests. All are stored, so that a refusal can be traced to
-//! one that was not sent.
+//! The cookie jar for a scenario's HTTP requests.
+//!
+//! Cookies are sent only after the step `the client keeps cookies`. But they are always stored, so
+//! that a refused request can be traced to a cookie that was not sent.
 
 use crate::{
     base::{
@@ -31,7 +33,7 @@ async fn the_client_keeps_cookies(world: &mut World) -> Step {
     Ok(())
 }
 
-/// A handle on the jar of a scenario.
+/// A shared handle to the cookie jar of a scenario.
 #[derive(Clone, Default)]
 pub(super) struct Cookies(Arc<Mutex<CookieJar>>);
 
@@ -44,49 +46,47 @@ impl Cookies {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns a copy of the request with the cookies that belong to it.
     pub(super) fn add_to(&self, request: &HttpRequest) -> OutgoingRequest {
         self.jar().outgoing(request, time::now())
     }
 
+    /// Stores the cookies that the answer sets.
     pub(super) fn store(&self, sent: OutgoingRequest, answer: &HttpAnswer) {
         self.jar().store(sent, answer, time::now());
     }
 }
 
-/// Says on the tick that a cookie stayed behind. Any status may follow from that, such as 200 with
-/// an empty cart.
+/// Adds a caveat to a passing step if a cookie was not sent. That can lead to any status, such as
+/// 200 with an empty cart.
 pub(super) fn qualify_pass(world: &mut World) {
-    let answer = Cookies::of(world).jar().doubtful.clone();
-    if let Some(answer) = answer {
-        caveat::add(
-            world,
-            format!("although a cookie was not sent ({})", answer.cookie.remedy),
-            answer.text(),
-        );
-    }
+    let Some(answer) = Cookies::of(world).jar().doubtful.clone() else { return };
+    let summary = format!("although a cookie was not sent ({})", answer.cookie.remedy);
+    caveat::add(world, summary, answer.describe());
 }
 
-/// After a refusal or a redirect without a cookie, a wrong answer is no violation.
+/// Turns a violation into a skip if a request that lacked a cookie was refused or redirected.
 pub(super) fn explain(world: &World, failure: Failure) -> Failure {
     let refusal = Cookies::of(world).jar().refusal.clone();
-    failure.held_against(
-        refusal.map(|refusal| Assumption::hindering(Kind::Ignored, "cookies", refusal.text())),
-    )
+    let assumption =
+        refusal.map(|refusal| Assumption::hindering(Kind::Ignored, "cookies", refusal.describe()));
+    failure.held_against(assumption)
 }
 
-/// A request as it is sent.
+/// A request after its cookies were added.
 pub(super) struct OutgoingRequest {
     pub(super) request: HttpRequest,
     withheld: Option<WithheldCookie>,
 }
 
-/// A cookie that a browser may have sent.
+/// A cookie that was not sent, although a browser might have sent it.
 #[derive(Clone)]
 struct WithheldCookie {
     name: String,
+    /// How to change the scenario so that the cookie is sent.
     remedy: &'static str,
-    /// The request went to the host that set it.
-    is_of_host: bool,
+    /// Whether the request went to the host that set the cookie.
+    is_same_host: bool,
 }
 
 /// An answer that a withheld cookie may have caused.
@@ -97,7 +97,7 @@ struct AnswerWithoutCookie {
 }
 
 impl AnswerWithoutCookie {
-    fn text(&self) -> String {
+    fn describe(&self) -> String {
         format!(
             "a request without the cookie {} of an earlier answer got status {} ({})",
             self.cookie.name, self.status, self.cookie.remedy
@@ -109,9 +109,10 @@ impl AnswerWithoutCookie {
 struct CookieJar {
     sends_cookies: bool,
     stored: Vec<StoredCookie>,
-    /// The first refusal or redirect of the scenario.
+    /// The first refusal or redirect of a request that lacked a cookie.
     refusal: Option<AnswerWithoutCookie>,
-    /// The first answer that is one, or whose request lacked a cookie of its own host.
+    /// The first answer that was such a refusal or redirect, or whose request lacked a cookie of
+    /// its own host.
     doubtful: Option<AnswerWithoutCookie>,
 }
 
@@ -122,20 +123,21 @@ impl CookieJar {
             return OutgoingRequest { request, withheld: None };
         }
 
-        let address = Address::of(&request);
-        let mut for_path: Vec<&StoredCookie> =
-            self.stored.iter().filter(|cookie| cookie.is_for(&address.path, now)).collect();
-        for_path.sort_by_key(|cookie| Reverse(cookie.path.len()));
+        let scope = CookieScope::from_request(&request);
+        let mut candidates: Vec<&StoredCookie> =
+            self.stored.iter().filter(|cookie| cookie.applies_to(&scope.path, now)).collect();
+        // Browsers send the cookies with the longest paths first.
+        candidates.sort_by_key(|cookie| Reverse(cookie.path.len()));
 
         let mut pairs = Vec::new();
         let mut withheld = None;
-        for cookie in for_path {
-            let is_of_host = cookie.host.as_ref().is_none_or(|host| *host == address.host);
-            if self.sends_cookies && is_of_host {
+        for cookie in candidates {
+            let is_same_host = cookie.host.as_ref().is_none_or(|host| *host == scope.host);
+            if self.sends_cookies && is_same_host {
                 pairs.push(format!("{}={}", cookie.name, cookie.value));
-            } else if is_of_host || withheld.is_none() {
+            } else if is_same_host || withheld.is_none() {
                 let remedy = if self.sends_cookies { SAME_HOST } else { KEEP_COOKIES };
-                withheld = Some(WithheldCookie { name: cookie.name.clone(), remedy, is_of_host });
+                withheld = Some(WithheldCookie { name: cookie.name.clone(), remedy, is_same_host });
             }
         }
 
@@ -149,7 +151,8 @@ impl CookieJar {
 
     fn store(&mut self, sent: OutgoingRequest, answer: &HttpAnswer, now: Timestamp) {
         let may_ask_for_login = matches!(answer.status, 301..=303 | 307 | 308 | 401 | 403);
-        if let Some(cookie) = sent.withheld.filter(|cookie| may_ask_for_login || cookie.is_of_host)
+        if let Some(cookie) = sent.withheld
+            && (may_ask_for_login || cookie.is_same_host)
         {
             let without_cookie = AnswerWithoutCookie { status: answer.status, cookie };
             if may_ask_for_login && self.refusal.is_none() {
@@ -158,36 +161,37 @@ impl CookieJar {
             self.doubtful.get_or_insert(without_cookie);
         }
 
-        let address = Address::of(&sent.request);
-        let lines =
-            answer.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
-        for cookie in lines.filter_map(|(_, line)| StoredCookie::parse(line, &address, now)) {
-            self.stored.retain(|old| {
-                (&old.name, &old.host, &old.path) != (&cookie.name, &cookie.host, &cookie.path)
-            });
-            self.stored.push(cookie);
+        let scope = CookieScope::from_request(&sent.request);
+        for (name, line) in &answer.headers {
+            if name.eq_ignore_ascii_case("set-cookie")
+                && let Some(cookie) = StoredCookie::parse(line, &scope, now)
+            {
+                self.stored.retain(|old| !cookie.replaces(old));
+                self.stored.push(cookie);
+            }
         }
     }
 }
 
-/// What decides which cookies belong to a request. A port does not.
-struct Address {
+/// The parts of a URL that decide which cookies belong to a request. The port is not one of them.
+struct CookieScope {
     host: String,
     path: String,
 }
 
-impl Address {
-    fn of(request: &HttpRequest) -> Self {
+impl CookieScope {
+    fn from_request(request: &HttpRequest) -> Self {
         let url = request.url.trim_start_matches("http://");
         let (authority, path) = url.split_at(url.find('/').unwrap_or(url.len()));
         let authority = header(&request.headers, "host").unwrap_or(authority);
+
         let host = authority.split(':').next().unwrap_or_default().to_lowercase();
         let path = path.split(['?', '#']).next().unwrap_or_default().to_owned();
         Self { host, path }
     }
 
-    /// The path of a cookie that names none.
-    fn folder(&self) -> &str {
+    /// Returns the path for a cookie without a `Path` attribute: the folder of the request's path.
+    fn default_path(&self) -> &str {
         match self.path.rsplit_once('/') {
             None | Some(("", _)) => "/",
             Some((folder, _)) => folder,
@@ -195,12 +199,13 @@ impl Address {
     }
 }
 
-/// `Secure` is ignored: in production, TLS ends in front of the Service.
+/// A cookie in the jar. `Secure` is ignored, because in production TLS ends in front of the
+/// Service.
 struct StoredCookie {
     name: String,
     value: String,
-    /// `None` for a cookie with a `Domain`. That is a name of production, so it goes to every
-    /// Service.
+    /// `None` for a cookie with a `Domain`. That domain exists only in production, so such a cookie
+    /// goes to every Service.
     host: Option<String>,
     path: String,
     /// In milliseconds since 1970.
@@ -208,14 +213,16 @@ struct StoredCookie {
 }
 
 impl StoredCookie {
-    fn parse(line: &str, address: &Address, now: Timestamp) -> Option<Self> {
+    /// Parses the value of a `Set-Cookie` header.
+    fn parse(line: &str, scope: &CookieScope, now: Timestamp) -> Option<Self> {
         let mut parts = line.split(';');
         let pair = Cookie::parse(parts.next()?).ok()?;
 
-        // The parser refuses a whole line for one wrong attribute, which a browser only skips.
-        let attributes: Vec<String> = parts.map(|attribute| format!("a=b;{attribute}")).collect();
+        // The parser refuses a whole line for one wrong attribute, which a browser only skips. So
+        // each attribute is parsed alone, on a dummy cookie. They are reversed, so the last wins.
+        let dummy_lines: Vec<String> = parts.map(|attribute| format!("a=b;{attribute}")).collect();
         let attributes: Vec<Cookie<'_>> =
-            attributes.iter().rev().filter_map(|line| Cookie::parse(line.as_str()).ok()).collect();
+            dummy_lines.iter().rev().filter_map(|line| Cookie::parse(line.as_str()).ok()).collect();
 
         let has_domain =
             attributes.iter().filter_map(Cookie::domain).any(|domain| !domain.is_empty());
@@ -228,23 +235,29 @@ impl StoredCookie {
             Some(lifetime) => Some(now.as_millisecond().saturating_add(lifetime)),
             None => attributes.iter().filter_map(Cookie::expires).find_map(parse_date),
         };
+
         Some(Self {
             name: pair.name().to_owned(),
             value: pair.value().to_owned(),
-            host: (!has_domain).then(|| address.host.clone()),
-            path: path.unwrap_or_else(|| address.folder()).to_owned(),
+            host: (!has_domain).then(|| scope.host.clone()),
+            path: path.unwrap_or_else(|| scope.default_path()).to_owned(),
             expires,
         })
     }
 
-    fn is_for(&self, path: &str, now: Timestamp) -> bool {
+    fn replaces(&self, old: &Self) -> bool {
+        self.name == old.name && self.host == old.host && self.path == old.path
+    }
+
+    /// Whether the cookie covers this path and has not expired.
+    fn applies_to(&self, path: &str, now: Timestamp) -> bool {
         let Some(rest) = path.strip_prefix(&self.path) else { return false };
         let is_below = rest.is_empty() || rest.starts_with('/') || self.path.ends_with('/');
         is_below && self.expires.is_none_or(|expires| now.as_millisecond() < expires)
     }
 }
 
-/// PHP and others write `01-Jan-1970`.
+/// Parses an `Expires` date to milliseconds since 1970. PHP and others write `01-Jan-1970`.
 fn parse_date(text: &str) -> Option<i64> {
     let without_weekday = text.split_once(", ").map_or(text, |(_, date)| date);
     let date = DateTimeParser::new().parse_timestamp(without_weekday.replacen('-', " ", 2)).ok()?;
@@ -252,7 +265,10 @@ fn parse_date(text: &str) -> Option<i64> {
 }
 
 fn header<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {
-    headers.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+    headers
+        .iter()
+        .find(|(header, _)| header.eq_ignore_ascii_case(name))
+        .map(|(_, value)| value.as_str())
 }
 
 #[cfg(test)]
@@ -344,7 +360,7 @@ mod tests {
 
         #[test]
         fn no_attribute_changes_the_name_or_the_value(attributes in "(;|; |=|Path|Max-Age|Expires|Domain|SameSite|/|é|-|9999999999999|, ){0,12}") {
-            let cookie = StoredCookie::parse(&format!("id=1;{attributes}"), &Address::of(&request("shop:80/")), at(0)).expect("a cookie");
+            let cookie = StoredCookie::parse(&format!("id=1;{attributes}"), &CookieScope::from_request(&request("shop:80/")), at(0)).expect("a cookie");
             assert_eq!((cookie.name.as_str(), cookie.value.as_str()), ("id", "1"));
             assert!(cookie.path.starts_with('/'));
         }

@@ -1,4 +1,6 @@
-//! The value that a failed check asks for, as Redis or Kubernetes would take it.
+//! Derives the edit that would make a failed check pass.
+//!
+//! The value that the check asks for is spelled as Redis or Kubernetes accepts it.
 
 use super::{answer::Kind, part::Seen};
 use crate::{
@@ -10,89 +12,115 @@ use crate::{
 use serde_json::Value as Json;
 use std::{cmp::Ordering, num::NonZeroU32};
 
-/// `None` unless the check names one value of a setting, or of a field of an object.
+/// The letters that `notify-keyspace-events` accepts.
+const EVENT_CLASSES: &str = "AKEg$lshzxetmdn";
+/// Pieces of pointers into maps whose values are always strings. `abels/` matches both `labels` and
+/// `matchLabels`.
+const STRING_MAPS: [&str; 3] = ["/data/", "abels/", "/annotations/"];
+
+/// Returns the edit for a failed check. Returns `None` unless the check names one value for a
+/// setting, or for a field of an object.
 pub(super) fn of(check: &Check, kind: &Kind, seen: Option<&Seen>) -> Option<Correction> {
     match (kind, check.looks_at()) {
-        // The fields of a Compose service have other names in its file.
-        (Kind::Object(object), Part::Field(pointer))
-            if object.kind() != "Secret" && !object.is_of_compose() =>
-        {
-            let value = match &check.comparison {
-                Comparison::Absent => None,
-                comparison => Some(field_value(object, &pointer, wanted(comparison, seen)?)?),
-            };
-            pointer.starts_with('/').then(|| Correction::Field {
-                object: object.key(),
-                pointer,
-                value,
-            })
+        (Kind::Object(object), Part::Field(pointer)) => {
+            correct_field(object, pointer, &check.comparison, seen)
         }
-        (_, Part::Whole) => {
-            let name = kind
-                .setting()
-                .filter(|name| !mentions(name, CREDENTIALS))?
-                .replace("slave", "replica");
-            let value = setting_value(&name, &seen?.value.text, wanted(&check.comparison, seen)?)?;
-            Some(Correction::Setting { name, value })
-        }
+        (_, Part::Whole) => correct_setting(&kind.setting()?, &check.comparison, seen?),
         _ => None,
     }
 }
 
-/// Of a range, the end that is nearest to what was seen.
-fn wanted<'c>(comparison: &'c Comparison, seen: Option<&Seen>) -> Option<&'c Value> {
-    let is_below = |low: &Value| {
-        seen.is_some_and(|seen| {
-            low.compare(&seen.value.text, seen.meaning.unit, seen.units) == Ok(Ordering::Less)
-        })
+fn correct_field(
+    object: &Object,
+    pointer: String,
+    comparison: &Comparison,
+    seen: Option<&Seen>,
+) -> Option<Correction> {
+    // The fields of a Compose service have other names in its file.
+    if object.kind() == "Secret" || object.is_of_compose() || !pointer.starts_with('/') {
+        return None;
+    }
+
+    let value = if matches!(comparison, Comparison::Absent) {
+        None
+    } else {
+        let wanted = wanted_value(comparison, seen)?;
+        Some(field_value(object, &pointer, wanted)?)
     };
+    Some(Correction::Field { object: object.key(), pointer, value })
+}
+
+fn correct_setting(name: &str, comparison: &Comparison, seen: &Seen) -> Option<Correction> {
+    if mentions(name, CREDENTIALS) {
+        return None;
+    }
+
+    let name = name.replace("slave", "replica");
+    let wanted = wanted_value(comparison, Some(seen))?;
+    let value = setting_value(&name, &seen.value.text, wanted)?;
+    Some(Correction::Setting { name, value })
+}
+
+/// Returns the value that the comparison asks for. For a range, this is the bound that is nearest
+/// to the actual value.
+fn wanted_value<'c>(comparison: &'c Comparison, seen: Option<&Seen>) -> Option<&'c Value> {
     match comparison {
         Comparison::Is(value) | Comparison::HasAt(value, _) => Some(value),
-        Comparison::Range(Some(low), _) if is_below(low) => Some(low),
+        Comparison::Range(Some(low), _) if seen.is_some_and(|seen| is_below(seen, low)) => {
+            Some(low)
+        }
         Comparison::Range(low, high) => high.as_ref().or(low.as_ref()),
         _ => None,
     }
 }
 
-/// `None` unless Redis is known to take a value of this form.
-fn setting_value(name: &str, seen: &str, wanted: &Value) -> Option<String> {
+fn is_below(seen: &Seen, bound: &Value) -> bool {
+    bound.compare(&seen.value.text, seen.meaning.unit, seen.units) == Ok(Ordering::Less)
+}
+
+/// Spells the wanted value for `redis.conf`. Returns `None` unless Redis is known to accept it.
+fn setting_value(name: &str, current: &str, wanted: &Value) -> Option<String> {
     let meaning = Meaning::of_setting(name);
-    if seen.parse::<i64>().is_ok() {
+    if current.parse::<i64>().is_ok() {
         let number = wanted.spelled(meaning.unit, Units::Redis)?;
         let is_special = meaning.specials.iter().any(|(special, _)| *special == number);
-        return (is_special || !number.starts_with(['0', '-'])).then_some(number);
+        let is_positive = !number.starts_with(['0', '-']);
+        return (is_special || is_positive).then_some(number);
     }
+
     let text = &wanted.text;
     let is_valid = match name {
         "save" => {
-            text.split(' ').count().is_multiple_of(2)
-                && text.split(' ').all(|number| number.parse::<NonZeroU32>().is_ok())
+            let has_pairs = text.split(' ').count().is_multiple_of(2);
+            has_pairs && text.split(' ').all(|number| number.parse::<NonZeroU32>().is_ok())
         }
         "notify-keyspace-events" => {
-            !text.is_empty() && text.chars().all(|class| "AKEg$lshzxetmdn".contains(class))
+            !text.is_empty() && text.chars().all(|class| EVENT_CLASSES.contains(class))
         }
-        _ => meaning.is_choice(seen) && meaning.is_choice(text),
+        _ => meaning.is_choice(current) && meaning.is_choice(text),
     };
     is_valid.then(|| text.clone())
 }
 
+/// Converts the wanted value to JSON of the type that the field has. Returns `None` if that is not
+/// possible.
 fn field_value(object: &Object, pointer: &str, wanted: &Value) -> Option<Json> {
-    let unit = Meaning::of_resource(pointer.rsplit('/').next()?).unit;
+    let field_name = pointer.rsplit('/').next()?;
+    let unit = Meaning::of_resource(field_name).unit;
     let is_amount = wanted.is_number || matches!(unit, Unit::Size(_));
     let text = if is_amount && wanted.has_unit() {
         wanted.spelled(unit, Units::Kubernetes)?
     } else {
         wanted.text.clone()
     };
-    let takes_text = pointer.ends_with("/value")
-        || ["/data/", "abels/", "/annotations/"].iter().any(|map| pointer.contains(map));
-    let parsed = serde_json::from_str::<Json>(&text).ok().filter(|_| !takes_text);
+
+    let must_be_string =
+        pointer.ends_with("/value") || STRING_MAPS.iter().any(|map| pointer.contains(map));
+    let parsed = if must_be_string { None } else { serde_json::from_str::<Json>(&text).ok() };
+    let is_plain_word = parsed.is_none() && !text.contains([' ', ',']);
+
     match object.at(pointer) {
-        Some(Json::Array(items))
-            if parsed.is_none() && items.len() == 1 && !text.contains([' ', ',']) =>
-        {
-            Some(vec![text].into())
-        }
+        Some(Json::Array(items)) if items.len() == 1 && is_plain_word => Some(vec![text].into()),
         Some(Json::Array(_)) => parsed.filter(Json::is_array),
         Some(Json::Object(_)) => parsed.filter(Json::is_object),
         Some(Json::Bool(_)) => parsed.filter(Json::is_boolean),

@@ -1,4 +1,7 @@
-//! Changes the very setting or field that a step checks, to a value that the step refuses.
+//! Builds a change to the manifests under which a given step must fail.
+//!
+//! It changes the setting or field that the step checks to a value that the step rejects. A run
+//! with that change shows whether the step can fail at all.
 
 use super::{
     answer::{Answer, Kind, Origin},
@@ -21,38 +24,41 @@ use cucumber::gherkin::Step;
 
 /// A change to the manifests under which one step must fail.
 #[derive(Debug)]
-pub(crate) struct Counterexample(Change);
+pub(crate) struct Counterexample(ManifestChange);
 
 #[derive(Debug)]
-enum Change {
+enum ManifestChange {
     Setting {
         name: String,
         value: String,
         is_of_sentinel: bool,
     },
-    /// Of the named object, or else of each Redis container. An empty pointer is the whole object.
     Field {
+        /// The name of the object. `None` stands for each Redis container.
         object: Option<String>,
+        /// An empty pointer is the whole object or container.
         pointer: String,
         check: Box<Check>,
     },
 }
 
 impl Counterexample {
-    /// `request` is the last step before it that sent one. `None` if the step checks no setting and
-    /// no field.
+    /// Returns the counterexample to a step, or `None` if the step checks no setting and no field.
+    /// `request` is the last earlier step that sent a request.
     pub(crate) fn of(step: &Step, request: Option<&Step>) -> Option<Self> {
-        let mut check =
-            Check::of_step(&Property::implied_by(step).unwrap_or_else(|| step.value.clone()))?;
-        if matches!(check.subject, Subject::Answers(_))
-            && !check.comparison.is_about_status()
-            && check.part == Part::Whole
-        {
+        let text = Property::implied_by(step).unwrap_or_else(|| step.value.clone());
+        let mut check = Check::of_step(&text)?;
+
+        // Checking the answer to `CONFIG GET` is the same as checking the setting.
+        let checks_whole_answer =
+            matches!(check.subject, Subject::Answers(_)) && check.part == Part::Whole;
+        if checks_whole_answer && !check.comparison.is_about_status() {
             check.subject = Subject::Reading(setting_asked_by(request?)?);
         }
+
         let object = match &check.subject {
-            Subject::Reading(Reading::Setting(name, of)) => {
-                return Self::of_setting(name.to_lowercase(), of, &check);
+            Subject::Reading(Reading::Setting(name, addressee)) => {
+                return Self::for_setting(name.to_lowercase(), addressee, &check);
             }
             Subject::Reading(Reading::Object(name)) => Some(name.clone()),
             Subject::Reading(Reading::Container) => None,
@@ -63,120 +69,142 @@ impl Counterexample {
             Part::Field(name) => pointer::join("", &name),
             _ => String::new(),
         };
-        Some(Self(Change::Field { object, pointer, check: Box::new(check) }))
+        Some(Self(ManifestChange::Field { object, pointer, check: Box::new(check) }))
     }
 
-    fn of_setting(name: String, of: &Addressee, check: &Check) -> Option<Self> {
+    /// Picks the first candidate value of the setting for which the check fails.
+    fn for_setting(name: String, addressee: &Addressee, check: &Check) -> Option<Self> {
         let origin = Origin { title: name.clone(), place: None, kind: Kind::Setting(name.clone()) };
-        let mut values = wrong_values::of_setting(&name, &check.comparison).into_iter();
-        let value = values
+        let value = wrong_values::of_setting(&name, &check.comparison)
+            .into_iter()
             .find(|value| holds(check, origin.setting(Some(value.as_str()))) == Some(false))?;
-        Some(Self(Change::Setting { name, value, is_of_sentinel: *of == Addressee::EachSentinel }))
+
+        let is_of_sentinel = *addressee == Addressee::EachSentinel;
+        Some(Self(ManifestChange::Setting { name, value, is_of_sentinel }))
     }
 
-    /// Whether only a running server shows the change.
+    /// Whether it changes a setting. Only a running server shows such a change.
     pub(crate) fn is_of_setting(&self) -> bool {
-        matches!(self.0, Change::Setting { .. })
+        matches!(self.0, ManifestChange::Setting { .. })
     }
 
     /// Whether the step only compares the name by which it has found its object.
     pub(crate) fn is_impossible(&self) -> bool {
-        matches!(&self.0, Change::Field { object: Some(_), pointer, .. } if pointer == "/metadata/name")
+        match &self.0 {
+            ManifestChange::Field { object: Some(_), pointer, .. } => pointer == "/metadata/name",
+            _ => false,
+        }
     }
 
-    /// The name of the setting, or the last part of the field's pointer that is no index.
+    /// Returns the name of the setting or of the whole object, or else the last part of the field's
+    /// pointer that is not an index.
     pub(crate) fn short_name(&self) -> &str {
         match &self.0 {
-            Change::Setting { name, .. } => name,
-            Change::Field { object: Some(name), pointer, .. } if pointer.is_empty() => name,
-            Change::Field { pointer, .. } => {
+            ManifestChange::Setting { name, .. } => name,
+            ManifestChange::Field { object: Some(name), pointer, .. } if pointer.is_empty() => name,
+            ManifestChange::Field { pointer, .. } => {
                 pointer.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default()
             }
         }
     }
 
-    /// It has no value, since that may be a password.
+    /// Describes the change without its value, which may be a password.
     pub(crate) fn describe(&self) -> String {
         match &self.0 {
-            Change::Setting { name, .. } => format!("the setting {name} has another value"),
-            Change::Field { object: Some(name), pointer, .. } if pointer.is_empty() => {
+            ManifestChange::Setting { name, .. } => format!("the setting {name} has another value"),
+            ManifestChange::Field { object: Some(name), pointer, .. } if pointer.is_empty() => {
                 format!("{name} is changed or deleted")
             }
-            Change::Field { object, pointer, .. } => {
-                format!(
-                    "{pointer} of {} is changed or removed",
-                    object.as_deref().unwrap_or("the Redis container")
-                )
+            ManifestChange::Field { object, pointer, .. } => {
+                let owner = object.as_deref().unwrap_or("the Redis container");
+                format!("{pointer} of {owner} is changed or removed")
             }
         }
     }
 
-    /// `false` if it has found nothing to change.
+    /// Changes the manifests. Returns `false` if there was nothing to change.
     pub(crate) fn apply(&self, set: &mut ManifestSet) -> bool {
-        let mut is_changed = false;
         match &self.0 {
-            Change::Setting { name, value, is_of_sentinel: true } => {
-                is_changed = configure_sentinels(set, name, value);
+            ManifestChange::Setting { name, value, is_of_sentinel: true } => {
+                configure_sentinels(set, name, value)
             }
-            Change::Setting { name, value, .. } => {
-                for redis in Roles::of(set).redis {
-                    is_changed |=
-                        configure(set, &redis.server.id, &[(name.as_str(), value.as_str())]);
-                }
+            ManifestChange::Setting { name, value, is_of_sentinel: false } => {
+                configure_each_redis(set, name, value)
             }
-            Change::Field { object: Some(name), pointer, check } => {
-                let Some(index) = set.objects.iter().position(|object| object.is_called(name))
-                else {
-                    return false;
-                };
-                if pointer.is_empty() && check.comparison == Comparison::Present {
-                    set.objects.remove(index);
-                    return true;
-                }
-                is_changed = change_field(&mut set.objects[index], pointer, check);
+            ManifestChange::Field { object: Some(name), pointer, check } => {
+                change_object(set, name, pointer, check)
             }
-            Change::Field { object: None, pointer, check } => {
-                for id in Roles::of(set).redis.iter().map(|redis| &redis.server.id) {
-                    let Some(workload) =
-                        set.objects.iter_mut().find(|object| object.key() == id.workload)
-                    else {
-                        continue;
-                    };
-                    let mut check = check.as_ref().clone();
-                    check.look_below(&id.pointer);
-                    is_changed |=
-                        change_field(workload, &format!("{}{pointer}", id.pointer), &check);
-                }
+            ManifestChange::Field { object: None, pointer, check } => {
+                change_redis_containers(set, pointer, check)
             }
         }
-        is_changed
     }
 }
 
-/// The setting of a `CONFIG GET`.
+/// Returns the setting that a step reads with `CONFIG GET`, or `None` for any other step.
 fn setting_asked_by(request: &Step) -> Option<Reading> {
-    let command: Command =
-        unescaped(Property::SendsRedisCommand.first_argument(request)?).parse().ok()?;
+    let line = Property::SendsRedisCommand.first_argument(request)?;
+    let command: Command = unescaped(line).parse().ok()?;
     Some(Reading::Setting(command.setting()?, Addressee::EachRedis))
 }
 
-/// A check that fails without the change would prove nothing, so its object stays as it is.
+fn configure_each_redis(set: &mut ManifestSet, name: &str, value: &str) -> bool {
+    let mut is_changed = false;
+    for redis in Roles::of(set).redis {
+        is_changed |= configure(set, &redis.server.id, &[(name, value)]);
+    }
+    is_changed
+}
+
+/// Changes a field of the named object. If the check only asks for the object to be present, the
+/// object is deleted.
+fn change_object(set: &mut ManifestSet, name: &str, field: &str, check: &Check) -> bool {
+    let Some(index) = set.objects.iter().position(|object| object.is_called(name)) else {
+        return false;
+    };
+    if field.is_empty() && check.comparison == Comparison::Present {
+        set.objects.remove(index);
+        return true;
+    }
+    change_field(&mut set.objects[index], field, check)
+}
+
+/// Changes a field in each Redis container. `field` is a pointer within the container.
+fn change_redis_containers(set: &mut ManifestSet, field: &str, check: &Check) -> bool {
+    let mut is_changed = false;
+    for redis in Roles::of(set).redis {
+        let id = &redis.server.id;
+        let Some(workload) = set.objects.iter_mut().find(|object| object.key() == id.workload)
+        else {
+            continue;
+        };
+
+        let mut check = check.clone();
+        check.look_below(&id.pointer);
+        is_changed |= change_field(workload, &format!("{}{field}", id.pointer), &check);
+    }
+    is_changed
+}
+
+/// Changes or removes the field so that the check fails. Returns whether it found such a change.
 fn change_field(object: &mut Object, field: &str, check: &Check) -> bool {
+    // A check that fails without the change would prove nothing.
     if holds(check, of_object(object)) != Some(true) {
         return false;
     }
+
     let name = field.rsplit('/').next().unwrap_or_default();
-    for value in wrong_values::of_field(name, pointer::get(&object.json, field), &check.comparison)
-    {
+    let current = pointer::get(&object.json, field);
+    let candidates = wrong_values::of_field(name, current, &check.comparison);
+    for candidate in candidates {
         let mut changed = object.clone();
-        let is_changed = match value {
+        let is_changed = match candidate {
             Some(value) => pointer::set(&mut changed.json, field, value),
             None => pointer::remove(&mut changed.json, field).is_some(),
         };
-        if is_changed
-            && can_replace(&changed, object)
-            && holds(check, of_object(&changed)) == Some(false)
-        {
+
+        let is_valid = is_changed && can_replace(&changed, object);
+        if is_valid && holds(check, of_object(&changed)) == Some(false) {
             *object = changed;
             return true;
         }
@@ -184,7 +212,7 @@ fn change_field(object: &mut Object, field: &str, check: &Check) -> bool {
     false
 }
 
-/// Whether it is still the same object, with fields of the right types.
+/// Whether the change keeps the object's kind and name, and does not break its schema.
 fn can_replace(changed: &Object, original: &Object) -> bool {
     let fits_schema =
         |object: &Object| schema::check(object.api_version(), object.kind(), &object.json).is_ok();
@@ -192,11 +220,12 @@ fn can_replace(changed: &Object, original: &Object) -> bool {
     is_same && (fits_schema(changed) || !fits_schema(original))
 }
 
-/// `None` if the check gives no verdict on this answer.
+/// Whether the check passes for this answer. Returns `None` if it is inconclusive.
 fn holds(check: &Check, answer: Answer) -> Option<bool> {
     match judge(check, &mut [answer], 1, &Redactor::default()) {
         Ok(_) => Some(true),
-        Err(failure) => failure.is_violation().then_some(false),
+        Err(failure) if failure.is_violation() => Some(false),
+        Err(_) => None,
     }
 }
 

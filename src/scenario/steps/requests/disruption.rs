@@ -1,4 +1,7 @@
-//! Requests and faults: a request that is one, and a bound on an answer that follows one.
+//! Connects requests with faults.
+//!
+//! A request such as `SHUTDOWN` is itself a fault. And if a request follows a fault, the outage
+//! counts towards the time limit for its answer.
 
 use super::{
     answer::{Answer, Status},
@@ -12,76 +15,80 @@ use crate::scenario::steps::{
 use cucumber::gherkin::StepType;
 use std::time::Duration;
 
-/// The commands before which the run prepares as for a fault. What any command did is found by
-/// watching.
+/// The commands for which the run prepares as it does for a fault. The actual effect of a command,
+/// listed or not, is found by watching the deployment.
 const DISRUPTIVE: &str = "CLIENT|KILL CLIENT|PAUSE CLUSTER|FAILOVER DEBUG|RESTART DEBUG|SEGFAULT \
                           DEBUG|SLEEP FAILOVER REPLICAOF SENTINEL|FAILOVER SHUTDOWN SLAVEOF";
 /// The exit code of a command whose container has ended.
 const KILLED: i32 = 137;
 
-/// Whether the request is sent for its effect on the deployment. `check` is the next step, if that
-/// checks its answer.
+/// Whether the request is sent for its effect on the deployment, not for its answer. `check` is the
+/// next step, if that checks the answer.
 pub(super) fn is_operation(world: &World, action: &Action, check: Option<&Check>) -> bool {
-    let is_when = world
-        .stage
-        .case
-        .scenario
-        .steps
-        .with_roles()
-        .nth(world.step)
-        .is_some_and(|(_, role)| role == StepType::When);
-    let is_program = match action {
-        Action::Redis(request) => {
-            return is_when && request.command.is(DISRUPTIVE) && !request.keeps_name;
-        }
+    let steps = &world.stage.case.scenario.steps;
+    let is_when = matches!(steps.with_roles().nth(world.step), Some((_, StepType::When)));
+    if !is_when {
+        return false;
+    }
+
+    let runs_program = match action {
+        Action::Redis(request) => return request.command.is(DISRUPTIVE) && !request.keeps_name,
         Action::Shell { .. } => true,
         Action::Fixed(leg, _) => matches!(leg.call, Call::Local(_) | Call::Job(_)),
         Action::Reading { .. } => false,
     };
-    let has_later_steps = world.step + 2 < world.stage.case.scenario.steps.len();
-    let is_question = check
-        .is_some_and(|check| !matches!(check.comparison, Comparison::Success) || !has_later_steps);
-    is_when && is_program && !is_question
+
+    // A program runs for its effect if the scenario only checks its success, and then goes on.
+    let has_steps_after_check = world.step + 2 < steps.len();
+    let runs_for_effect = match check {
+        Some(check) => matches!(check.comparison, Comparison::Success) && has_steps_after_check,
+        None => true,
+    };
+    runs_program && runs_for_effect
 }
 
 /// Whether the request has no answer because it ended its receiver, as `SHUTDOWN` does.
 pub(super) async fn has_ended_redis(world: &mut World, answer: &Answer) -> Step<bool> {
-    if !matches!(answer.status, Status::NoAnswer | Status::Exit(KILLED))
-        || world.engine.run.is_none()
-    {
+    let was_cut_off = matches!(answer.status, Status::NoAnswer | Status::Exit(KILLED));
+    if !was_cut_off || world.engine.run.is_none() {
         return Ok(false);
     }
 
     Ok(watch::updated_run(world).await?.tracker.borrow().is_disturbed())
 }
 
-/// How long the receiver of this request was certainly down.
-fn downtime_of(world: &World, request: &Request, downtime: &Downtime) -> Duration {
-    let is_single =
-        world.engine.run.as_ref().is_some_and(|run| {
-            run.plan.roles.servers().count() == 1 && run.expected_pods(false) == 1
-        });
+/// Returns how long the receiver of this request was certainly down.
+fn receiver_downtime(world: &World, request: &Request, downtime: &Downtime) -> Duration {
     let to = match &request.action {
         Action::Redis(request) => &request.to,
         Action::Shell { to, .. } => to,
         Action::Fixed(_, workloads) => {
-            return workloads
+            let outages = workloads
                 .iter()
-                .map(|key| downtime.of_workloads.get(key).copied().unwrap_or_default())
-                .min()
-                .unwrap_or_default();
+                .map(|workload| downtime.of_workloads.get(workload).copied().unwrap_or_default());
+            return outages.min().unwrap_or_default();
         }
         Action::Reading { .. } => return Duration::ZERO,
     };
+
     match to {
         Addressee::Master | Addressee::EachMaster | Addressee::EachRedis => downtime.of_master,
-        Addressee::Service(_) | Addressee::Named(_) if is_single => downtime.of_master,
+        Addressee::Service(_) | Addressee::Named(_) if has_single_redis(world) => {
+            downtime.of_master
+        }
         _ => Duration::ZERO,
     }
 }
 
-/// Holds the limit of `within` against an outage that the repeated request did not see, and the
-/// time that it `took` itself.
+fn has_single_redis(world: &World) -> bool {
+    let Some(run) = &world.engine.run else { return false };
+    run.plan.roles.servers().count() == 1 && run.expected_pods(false) == 1
+}
+
+/// Counts an outage that was over before the request towards the `limit` of `within`. `took` is
+/// the time for which the request was repeated.
+///
+/// Fails if the receiver's own outage breaks the limit. Any other outage only adds a caveat.
 pub(super) fn count_downtime(
     world: &mut World,
     request: &Request,
@@ -89,27 +96,31 @@ pub(super) fn count_downtime(
     took: Duration,
     limit: Duration,
 ) -> Step {
-    // A later request may be about something else, such as the expiry of a new key.
+    // The steps must be the fault, the request and this check. A later request may be about
+    // something else, such as the expiry of a new key.
     let follows_the_fault = world.step == downtime.step + 2;
-    let down = downtime_of(world, request, downtime);
-    if follows_the_fault && !down.is_zero() && down + took > limit {
-        let seen = format!("the check held only after {:.1} s", (down + took).as_secs_f64());
-        return Err(Failure::late(format!(
-            "{seen}, with the outage of {:.1} s that the step before the request caused",
-            down.as_secs_f64()
-        ))
-        .titled(&format!(
-            "the answer comes too late after an outage of {:.1} s",
-            down.as_secs_f64()
-        )));
+    let outage = receiver_downtime(world, request, downtime);
+    if follows_the_fault && breaks_limit(outage, took, limit) {
+        let seconds = outage.as_secs_f64();
+        let delay = format!("the check held only after {:.1} s", (outage + took).as_secs_f64());
+        let message = format!(
+            "{delay}, with the outage of {seconds:.1} s that the step before the request caused"
+        );
+        return Err(Failure::late(message)
+            .titled(&format!("the answer comes too late after an outage of {seconds:.1} s")));
     }
 
-    if !downtime.longest().is_zero() && downtime.longest() + took > limit {
+    let longest_outage = downtime.longest();
+    if breaks_limit(longest_outage, took, limit) {
         let reason = format!(
             "`within` counted from the request, and left out an outage of up to {:.1} s",
-            downtime.longest().as_secs_f64()
+            longest_outage.as_secs_f64()
         );
         milder::qualify(world, "not counting the restart", reason);
     }
     Ok(())
+}
+
+fn breaks_limit(outage: Duration, took: Duration, limit: Duration) -> bool {
+    !outage.is_zero() && outage + took > limit
 }

@@ -1,5 +1,7 @@
-//! Finds a field in a list or a map, by JSON pointer or by name. If there is none, it says whether
-//! that proves its absence.
+//! Finds a field in a list or a map, by JSON pointer or by name.
+//!
+//! A failed search does not always prove that the field is absent: the step may have mistyped it.
+//! So a search that finds nothing also reports how far that result can be trusted.
 
 use super::{
     spelling::is_alike,
@@ -8,26 +10,31 @@ use super::{
 };
 use crate::manifest::pointer::unescape;
 
+const PARENTS_MISSING: &str =
+    "its parents are missing too; correct the pointer, or check the first part that is missing";
+
 /// The value at a pointer, with the name that it has in its map.
 pub(super) struct Found {
     pub(super) value: Typed,
     pub(super) name: Option<String>,
 }
 
-/// Where a pointer leads nowhere.
+/// The point at which a pointer stops matching the value.
 pub(super) struct DeadEnd {
-    /// The last value that exists.
+    /// The last value along the pointer that exists.
     parent: Typed,
-    /// The names below it that do not; at least one.
+    /// The rest of the pointer. It has at least one token.
     missing: Vec<String>,
 }
 
-/// With `is_reply`, a map also counts as a list of names and values.
+/// Follows a JSON pointer. If `root` is a reply of Redis, a map can also be indexed as a flat list
+/// of names and values.
 pub(super) fn at_pointer(root: &Typed, pointer: &str, is_reply: bool) -> Result<Found, DeadEnd> {
     let tokens: Vec<String> = pointer.split('/').skip(1).map(unescape).collect();
     descend(root, None, &tokens, is_reply)
 }
 
+/// Follows the tokens of a pointer from `value`, which has this `name` in its own map.
 fn descend(
     value: &Typed,
     name: Option<&str>,
@@ -37,32 +44,43 @@ fn descend(
     let [token, rest @ ..] = tokens else {
         return Ok(Found { value: value.clone(), name: name.map(Into::into) });
     };
+    // The pointer continues within a text that holds JSON.
     if let Some(inner) = value.opened() {
         return descend(&inner, name, tokens, false);
     }
-    let found = match (&value.shape, token.parse::<usize>()) {
+
+    match (&value.shape, token.parse::<usize>()) {
         (Shape::List(items) | Shape::Set(items), Ok(index)) => {
-            items.get(index).map(|item| descend(item, name, rest, is_reply))
+            if let Some(item) = items.get(index) {
+                return descend(item, name, rest, is_reply);
+            }
         }
+        // In the flat list, names have even indexes and values have odd ones.
         (Shape::Map(fields), Ok(index)) if is_reply && index / 2 < fields.len() => {
-            Some(match &fields[index / 2] {
-                (name, _) if index.is_multiple_of(2) => {
-                    descend(&Typed::text(name), Some(""), rest, is_reply)
-                }
-                (name, value) => descend(value, Some(name), rest, is_reply),
-            })
+            let (field_name, field_value) = &fields[index / 2];
+            return if index.is_multiple_of(2) {
+                descend(&Typed::text(field_name), Some(""), rest, is_reply)
+            } else {
+                descend(field_value, Some(field_name), rest, is_reply)
+            };
         }
-        _ => value.get(token).map(|value| descend(value, Some(token), rest, is_reply)),
-    };
-    found.unwrap_or_else(|| Err(DeadEnd { parent: value.clone(), missing: tokens.to_vec() }))
+        _ => {
+            if let Some(field_value) = value.get(token) {
+                return descend(field_value, Some(token), rest, is_reply);
+            }
+        }
+    }
+    Err(DeadEnd { parent: value.clone(), missing: tokens.to_vec() })
 }
 
 impl DeadEnd {
-    /// Whether the field is present. `is_in_schema` says that its names are spelled right.
+    /// Returns [`Truth::No`] if the field is really absent, or else the reason to doubt the
+    /// pointer. `is_in_schema` says that the object's schema has this pointer, so it is not
+    /// mistyped.
     pub(super) fn presence(&self, is_in_schema: bool) -> Truth {
-        const PARENTS: &str = "its parents are missing too; correct the pointer, or check the \
-                               first part that is missing";
-        let (first, depth) = (&self.missing[0], self.missing.len());
+        let first = &self.missing[0];
+        let depth = self.missing.len();
+
         match &self.parent.shape {
             Shape::Flag | Shape::Number | Shape::Text => Truth::vacuous(format!(
                 "what should hold {first} is no list and no map; correct the pointer"
@@ -73,92 +91,121 @@ impl DeadEnd {
                      contains"
                 ))
             }
-            Shape::List(_) | Shape::Set(_) if depth > 1 => Truth::vacuous(PARENTS),
+            Shape::List(_) | Shape::Set(_) if depth > 1 => Truth::vacuous(PARENTS_MISSING),
             Shape::Map(_) if self.parent.get(&self.missing.join("/")).is_some() => {
                 Truth::unknown("write a / within a name as ~1")
             }
-            // A schema takes any name for a label, a resource or a key of a ConfigMap.
-            _ if has_own_name(&self.parent, first) && (depth == 1 || is_in_schema) => {
-                Truth::vacuous(format!("it has {first} in another spelling; correct the name"))
-            }
-            _ if is_in_schema => Truth::No,
-            _ if depth > 2 || depth == 2 && has_name(&self.parent, &self.missing[1]) => {
-                Truth::vacuous(PARENTS)
-            }
-            _ => Truth::No,
+            _ => self.presence_unless_mistyped(is_in_schema),
         }
+    }
+
+    /// Returns [`Truth::No`] unless the pointer looks misspelled, or seems to have a wrong parent.
+    fn presence_unless_mistyped(&self, is_in_schema: bool) -> Truth {
+        let first = &self.missing[0];
+        let depth = self.missing.len();
+
+        // A schema accepts any name for a label, a resource or a key of a ConfigMap, so it does not
+        // rule out a misspelling.
+        if has_similar_field(&self.parent, first) && (depth == 1 || is_in_schema) {
+            return Truth::vacuous(format!("it has {first} in another spelling; correct the name"));
+        }
+        if is_in_schema {
+            return Truth::No;
+        }
+
+        let exists_elsewhere =
+            depth == 2 && has_similar_field_at_any_depth(&self.parent, &self.missing[1]);
+        if depth > 2 || exists_elsewhere { Truth::vacuous(PARENTS_MISSING) } else { Truth::No }
     }
 }
 
-/// Every value of this name: in a map, in each entry of a list, or at a path with dots. The error
-/// says whether it is present.
+/// Returns every value with this name: in a map, in each entry of a list, or at a path such as
+/// `a.b[0]`. If there is none, the error says whether the field is really absent.
 pub(super) fn named(root: &Typed, name: &str) -> Result<Vec<Typed>, Truth> {
-    let found = values(root, name);
-    if !found.is_empty() {
-        return Ok(found);
+    let values = values_named(root, name);
+    if !values.is_empty() {
+        return Ok(values);
     }
+
     let path: Vec<String> = name
         .trim_start_matches('$')
         .split(['.', '[', ']', '/'])
         .filter(|part| !part.is_empty())
         .map(Into::into)
         .collect();
-    let last = path.last().map_or(name, String::as_str);
-    match descend(root, None, &path, false) {
-        Ok(found) if last != name => Ok(vec![found.value]),
-        _ if has_name(root, last) => Err(Truth::unknown(format!(
-            "it has {last} elsewhere or in another spelling; write the JSON pointer, such as \
-             /user/name"
-        ))),
-        _ if name.contains('*') => {
-            Err(Truth::unknown("a name has no wildcards; write the whole name, or write: contains"))
-        }
-        _ if root.items().is_some_and(|items| !items.is_empty()) && !has_map(root) => {
-            Err(Truth::unknown(
-                "a list has no fields; write the pointer of an item, such as /0, or write: \
-                 contains",
-            ))
-        }
-        _ => Err(Truth::No),
+    let last_part = path.last().map_or(name, String::as_str);
+    let is_path = last_part != name;
+    if is_path && let Ok(field) = descend(root, None, &path, false) {
+        return Ok(vec![field.value]);
     }
+
+    Err(presence_of_name(root, name, last_part))
 }
 
-fn values(value: &Typed, name: &str) -> Vec<Typed> {
+/// Returns [`Truth::No`] if a name that was not found is really absent, or else the reason to doubt
+/// it. `last_part` is the end of the name if that is a path, and otherwise the name itself.
+fn presence_of_name(root: &Typed, name: &str, last_part: &str) -> Truth {
+    if has_similar_field_at_any_depth(root, last_part) {
+        return Truth::unknown(format!(
+            "it has {last_part} elsewhere or in another spelling; write the JSON pointer, such as \
+             /user/name"
+        ));
+    }
+    if name.contains('*') {
+        return Truth::unknown("a name has no wildcards; write the whole name, or write: contains");
+    }
+
+    let has_items = root.items().is_some_and(|items| !items.is_empty());
+    if has_items && !contains_map(root) {
+        return Truth::unknown(
+            "a list has no fields; write the pointer of an item, such as /0, or write: contains",
+        );
+    }
+    Truth::No
+}
+
+/// Returns the field of a map, or that of each entry of a list. If only some entries have the
+/// field, the result ends with a nil for the others.
+fn values_named(value: &Typed, name: &str) -> Vec<Typed> {
     if let Some(inner) = value.opened() {
-        return values(&inner, name);
+        return values_named(&inner, name);
     }
     let Some(items) = value.items() else { return Vec::from_iter(value.get(name).cloned()) };
-    // A script, or a server without RESP 3, writes a map as a list.
+
+    // A script, or a server without RESP 3, writes a map as a list of names and values.
     if let Some(pair) = items.chunks_exact(2).find(|pair| pair[0].text == name) {
         return vec![pair[1].clone()];
     }
-    let mut found = Vec::new();
-    let mut lacks_in_one = false;
+
+    let mut values = Vec::new();
+    let mut is_absent_in_an_entry = false;
     for item in items {
-        let own = values(item, name);
-        lacks_in_one |= own.is_empty() && has_map(item);
-        found.extend(own);
+        let values_of_item = values_named(item, name);
+        is_absent_in_an_entry |= values_of_item.is_empty() && contains_map(item);
+        values.extend(values_of_item);
     }
-    if lacks_in_one && !found.is_empty() {
-        found.push(Typed::new(Shape::Nothing, "absent in one entry"));
+    if is_absent_in_an_entry && !values.is_empty() {
+        values.push(Typed::new(Shape::Nothing, "absent in one entry"));
     }
-    found
+    values
 }
 
-fn has_map(root: &Typed) -> bool {
+/// Whether there is a map, or a text that holds JSON, at any depth.
+fn contains_map(root: &Typed) -> bool {
     root.has(&|value| matches!(value.shape, Shape::Map(_)) || value.opened().is_some())
 }
 
-/// Whether the name is at any depth.
-fn has_name(root: &Typed, name: &str) -> bool {
+fn has_similar_field_at_any_depth(root: &Typed, name: &str) -> bool {
     root.has(&|value| {
-        has_own_name(value, name) || value.opened().is_some_and(|inner| has_name(&inner, name))
+        has_similar_field(value, name)
+            || value.opened().is_some_and(|inner| has_similar_field_at_any_depth(&inner, name))
     })
 }
 
-/// In any spelling.
-fn has_own_name(value: &Typed, name: &str) -> bool {
-    matches!(&value.shape, Shape::Map(fields) if fields.iter().any(|(own, _)| is_alike(own, name)))
+/// Whether the value is a map with a field of this name, in any spelling.
+fn has_similar_field(value: &Typed, name: &str) -> bool {
+    let Shape::Map(fields) = &value.shape else { return false };
+    fields.iter().any(|(field_name, _)| is_alike(field_name, name))
 }
 
 #[cfg(test)]

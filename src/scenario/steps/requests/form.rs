@@ -1,5 +1,6 @@
-//! The mistakes in requests and checks that show in their text. A run and a dry run refuse them
-//! alike.
+//! Finds the mistakes in requests and checks that show in the text of the steps.
+//!
+//! A real run and a dry run both use these functions, so they refuse the same steps.
 
 use super::placeholders;
 use crate::{
@@ -12,50 +13,68 @@ use crate::{
 };
 use cucumber::gherkin::{self, StepType};
 
-/// Stands for the key in a command for each key.
+/// The placeholder for the key in a command that is sent `for each key`.
 pub(super) const KEY: &str = "$KEY";
 
-/// Fails if the run would refuse the step with this index.
+/// Fails if a real run would refuse the step with this index.
 pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
     let step = &steps[index];
     let earlier = &steps[..index];
-    // A step in Rust may run any other.
+
+    // A step written in Rust may run any other step, so the text proves nothing after it.
     if earlier.iter().any(|step| RustStep::of(step).is_some()) {
         return Ok(());
     }
     placeholders::validate(steps, index)?;
+
     if let Some(which) = checked_answers(step) {
-        let action = earlier
-            .iter()
-            .rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
-        let request = action
-            .filter(|step| Property::SendsRequest.is_of(step))
-            .ok_or_else(|| no_answer(action))?;
-        return require_order(which, &repetition(request)?);
+        validate_check(earlier, which)
+    } else if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
+        validate_redis_command(steps, index, line)
+    } else {
+        validate_http_request(steps, step)
     }
-    if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
-        let command: Command = unescaped(line).parse().map_err(Failure::broken)?;
-        let next = steps
-            .get(index + 1)
-            .filter(|next| checked_answers(next).is_some())
-            .and_then(|next| Check::of_step(&next.value));
-        let may_have_written = earlier.iter().any(|step| Property::SendsRedisCommand.is_of(step));
-        return match command.scope() {
-            Some(Scope::Connection) if next.is_none() => {
-                Err(Failure::broken(command.does_not_last()))
-            }
-            Some(Scope::LastWrite)
-                if !may_have_written
-                    && !next.is_some_and(|check| check.comparison.is_about_status()) =>
-            {
-                Err(no_write_before(&command))
-            }
-            _ => require_key(&command, &repetition(step)?),
-        };
+}
+
+/// A step that uses answers must follow a request that gives such answers.
+fn validate_check(earlier: &[gherkin::Step], which: Which) -> Step {
+    let last_action =
+        earlier.iter().rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
+    let Some(request) = last_action.filter(|step| Property::SendsRequest.is_of(step)) else {
+        return Err(no_answer(last_action));
+    };
+    require_order(which, &repetition(request)?)
+}
+
+/// `line` is the command that the step with this index sends.
+fn validate_redis_command(steps: &[gherkin::Step], index: usize, line: &str) -> Step {
+    let command: Command = unescaped(line).parse().map_err(Failure::broken)?;
+
+    let next_check = steps
+        .get(index + 1)
+        .filter(|next| checked_answers(next).is_some())
+        .and_then(|next| Check::of_step(&next.value));
+    let checks_status = next_check.as_ref().is_some_and(|check| check.comparison.is_about_status());
+    let may_have_written =
+        steps[..index].iter().any(|step| Property::SendsRedisCommand.is_of(step));
+
+    match command.scope() {
+        Some(Scope::Connection) if next_check.is_none() => {
+            Err(Failure::broken(command.does_not_last()))
+        }
+        Some(Scope::LastWrite) if !may_have_written && !checks_status => {
+            Err(no_write_before(&command))
+        }
+        _ => require_key(&command, &repetition(&steps[index])?),
     }
+}
+
+/// Checks the method and the path. A step that sends no HTTP request passes.
+fn validate_http_request(steps: &[gherkin::Step], step: &gherkin::Step) -> Step {
     let arguments = Property::SendsHttpRequest.arguments(step).unwrap_or_default();
     let [method, path, ..] = arguments[..] else { return Ok(()) };
     require_method(method)?;
+
     // A kept value may be the whole path.
     if path.starts_with("${") && steps.iter().any(|step| Property::KeepsAnswer.is_of(step)) {
         return Ok(());
@@ -63,30 +82,29 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
     require_path(&unescaped(path))
 }
 
+/// Returns which answers the step checks or keeps, or `None` if it uses no answers.
 fn checked_answers(step: &gherkin::Step) -> Option<Which> {
     if Property::KeepsAnswer.is_of(step) {
         return Some(Which::Each);
     }
-    if let Subject::Answers(which) = Check::of_step(&step.value)?.subject {
-        Some(which)
-    } else {
-        None
+    match Check::of_step(&step.value)?.subject {
+        Subject::Answers(which) => Some(which),
+        Subject::Reading(_) => None,
     }
 }
 
 fn repetition(request: &gherkin::Step) -> Step<Repetition> {
-    Property::SendsRequest
-        .last_argument(request)
-        .unwrap_or_default()
-        .parse()
-        .map_err(Failure::broken)
+    let text = Property::SendsRequest.last_argument(request).unwrap_or_default();
+    text.parse().map_err(Failure::broken)
 }
 
-/// `action` is the last `Given` or `When` before the check.
+/// The failure for a check that follows no request. `action` is the last `Given` or `When` before
+/// the check.
 pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
-    if action.is_some_and(|step| {
+    let follows_block = action.is_some_and(|step| {
         Property::RunsDocString.is_of(step) || Property::RunsRunbook.is_of(step)
-    }) {
+    });
+    if follows_block {
         return Failure::broken(
             "there is no answer to check after a block of commands; to check the output of \
              `kubectl exec` or `docker exec`, write its command like: When the command \
@@ -96,6 +114,7 @@ pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
     Failure::broken("there is no answer to check: the last Given or When must be a request")
 }
 
+/// The failure for a command such as `WAIT` that follows no write.
 pub(super) fn no_write_before(command: &Command) -> Failure {
     Failure::broken(format!(
         "{} counts the writes of its own connection, and there is none; send a write to the same \
@@ -104,8 +123,11 @@ pub(super) fn no_write_before(command: &Command) -> Failure {
     ))
 }
 
+/// "The first answer" and "the last answer" need requests that are sent one after another.
 pub(super) fn require_order(which: Which, repetition: &Repetition) -> Step {
-    if matches!(which, Which::First | Which::Last) && !matches!(repetition, Repetition::Times(_)) {
+    let needs_order = matches!(which, Which::First | Which::Last);
+    let has_order = matches!(repetition, Repetition::Times(_));
+    if needs_order && !has_order {
         return Err(Failure::broken(
             "these answers have no order; check each answer, or a number of the answers",
         ));
@@ -113,8 +135,11 @@ pub(super) fn require_order(which: Which, repetition: &Repetition) -> Step {
     Ok(())
 }
 
+/// A command must contain [`KEY`] if, and only if, it is sent for each key.
 pub(super) fn require_key(command: &Command, repetition: &Repetition) -> Step {
-    if matches!(repetition, Repetition::EachKey(_)) != command.to_string().contains(KEY) {
+    let is_for_each_key = matches!(repetition, Repetition::EachKey(_));
+    let has_placeholder = command.to_string().contains(KEY);
+    if is_for_each_key != has_placeholder {
         return Err(Failure::broken(format!(
             "{KEY} and `for each key that matches` need each other, as in \"TTL {KEY}\""
         )));

@@ -1,4 +1,7 @@
-//! Compares answers with a check. It sends nothing.
+//! Compares answers with a check. It sends no requests.
+//!
+//! Each answer is first judged alone, which gives a [`Truth`]. Then either all answers must fit, or
+//! as many as the step says, as in "at least 2 of the answers".
 
 use super::{
     answer::{Answer, ErrorOrigin, Kind, Origin, Status},
@@ -18,324 +21,447 @@ use crate::{
     },
 };
 
-/// The most answers that one failure lists.
-const LISTED: usize = 5;
-/// Commands whose items could be taken for answers.
-const LISTINGS: &str = "ACL|LIST ACL|LOG ACL|USERS CLIENT|LIST HGETALL HKEYS HSCAN HVALS KEYS \
-                        LRANGE MGET PUBSUB|CHANNELS SCAN SLOWLOG|GET SMEMBERS SSCAN \
-                        XINFO|CONSUMERS XINFO|GROUPS XPENDING XRANGE XREVRANGE ZRANGE \
-                        ZRANGEBYSCORE ZREVRANGE ZSCAN";
+/// The maximum number of answers that one failure lists.
+const MAX_LISTED: usize = 5;
+/// An exit code is a single byte.
+const MAX_EXIT_CODE: usize = 255;
+/// Commands that return a list, whose items could be mistaken for separate answers.
+const LIST_COMMANDS: &str = "ACL|LIST ACL|LOG ACL|USERS CLIENT|LIST HGETALL HKEYS HSCAN HVALS \
+                             KEYS LRANGE MGET PUBSUB|CHANNELS SCAN SLOWLOG|GET SMEMBERS SSCAN \
+                             XINFO|CONSUMERS XINFO|GROUPS XPENDING XRANGE XREVRANGE ZRANGE \
+                             ZRANGEBYSCORE ZREVRANGE ZSCAN";
 
-/// What one answer gives.
-struct Fit<'a> {
-    answer: &'a Answer,
-    truth: Truth,
-    /// The value that decided, if there is one.
-    seen: Option<Seen>,
-    /// It is an error that no step expected. Such an answer often quotes what was asked for, so its
-    /// text proves nothing.
-    is_unusable: bool,
-}
-
-/// Says what was seen, or fails unless the selected answers fit. `round` is the number of answers
-/// to one repetition of the request.
+/// Fails unless the answers that the check selects fit it. Otherwise returns a summary of them.
+/// `answers_per_round` is the number of answers to one repetition of the request.
+///
+/// Answers with a status that the check asks for are marked as expected, for later checks.
 pub(super) fn judge(
     check: &Check,
     answers: &mut [Answer],
-    round: usize,
+    answers_per_round: usize,
     redactor: &Redactor,
 ) -> Step<String> {
     let total = answers.len();
     let which = if let Subject::Answers(which) = check.subject { which } else { Which::Each };
     let selected = match which {
-        Which::First => &mut answers[..round.min(total)],
-        Which::Last => &mut answers[total.saturating_sub(round)..],
+        Which::First => &mut answers[..answers_per_round.min(total)],
+        Which::Last => &mut answers[total.saturating_sub(answers_per_round)..],
         Which::Each | Which::Count(..) => answers,
-        Which::Number => &mut [number_of(answers, check)?][..],
+        Which::Number => &mut [count_successes(answers, check)?][..],
     };
+
     if check.comparison.is_about_status() {
         for answer in &mut *selected {
-            answer.is_expected_error |= has_status(check, answer) == Truth::Yes;
+            answer.is_expected_error |= compare_status(check, answer) == Truth::Yes;
         }
     }
-    let fits: Vec<Fit<'_>> = selected.iter().map(|answer| Fit::of(check, answer)).collect();
+
+    let judged: Vec<JudgedAnswer<'_>> =
+        selected.iter().map(|answer| JudgedAnswer::new(check, answer)).collect();
     match which {
-        Which::Count(least, most) => count(check, &fits, least, most, redactor)?,
-        _ => each(check, &fits, redactor)?,
+        Which::Count(least, most) => require_count(check, &judged, least, most, redactor)?,
+        _ => require_all(check, &judged, redactor)?,
     }
-    Ok(saw::summary(check, fits.iter().map(|fit| (fit.answer, fit.seen.as_ref())), redactor))
+
+    let values = judged.iter().map(|entry| (entry.answer, entry.seen.as_ref()));
+    Ok(saw::summary(check, values, redactor))
 }
 
-fn number_of(answers: &[Answer], check: &Check) -> Step<Answer> {
-    let arrived = answers.iter().filter(|answer| answer.status.is_success()).count();
-    if arrived == 0 && matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_))
-    {
+/// Builds the answer that "the number of answers" compares.
+fn count_successes(answers: &[Answer], check: &Check) -> Step<Answer> {
+    let successes = answers.iter().filter(|answer| answer.status.is_success()).count();
+    let zero_would_pass =
+        matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_));
+    if successes == 0 && zero_would_pass {
         return Err(Failure::broken(
             "no answer is a success, so nothing was counted; if that is intended, write: is 0",
         ));
     }
-    if matches!(answers, [only] if only.origin.kind.is(LISTINGS)) {
+    if matches!(answers, [only] if only.origin.kind.is(LIST_COMMANDS)) {
         return Err(Failure::broken(
             "this list is one answer; to count its items, write: the length of the answer",
         ));
     }
-    Ok(Origin { title: "the number of successful answers".into(), place: None, kind: Kind::Number }
-        .typed(Typed::of_json(&arrived.into())))
+
+    let title = "the number of successful answers".into();
+    let origin = Origin { title, place: None, kind: Kind::Number };
+    Ok(origin.typed(Typed::of_json(&successes.into())))
 }
 
-fn each(check: &Check, fits: &[Fit<'_>], redactor: &Redactor) -> Step {
-    let (unknown, unfit): (Vec<_>, Vec<_>) =
-        fits.iter().filter(|fit| fit.truth != Truth::Yes).partition(|fit| fit.is_unknown());
-    let listed: Vec<Failure> =
-        unfit.iter().chain(&unknown).take(LISTED).map(|fit| fit.failure(check, redactor)).collect();
-    let title = listed.first().and_then(Failure::title).unwrap_or_default();
-    let head = Failure::violated(format!("{} of {} answers do not fit:", unfit.len(), fits.len()))
-        .titled(title);
-    Failure::all((unfit.len() > LISTED).then_some(head).into_iter().chain(listed))
+/// Fails unless every answer fits.
+fn require_all(check: &Check, judged: &[JudgedAnswer<'_>], redactor: &Redactor) -> Step {
+    let (unknown, unfit): (Vec<_>, Vec<_>) = judged
+        .iter()
+        .filter(|entry| entry.truth != Truth::Yes)
+        .partition(|entry| entry.is_unknown());
+    let mut failures: Vec<Failure> = unfit
+        .iter()
+        .chain(&unknown)
+        .take(MAX_LISTED)
+        .map(|entry| entry.failure(check, redactor))
+        .collect();
+
+    if unfit.len() > MAX_LISTED {
+        let message = format!("{} of {} answers do not fit:", unfit.len(), judged.len());
+        let title = failures.first().and_then(Failure::title).unwrap_or_default();
+        let heading = Failure::violated(message).titled(title);
+        failures.insert(0, heading);
+    }
+    Failure::all(failures)
 }
 
-fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &Redactor) -> Step {
-    let total = fits.len();
+/// Fails unless between `least` and `most` answers fit.
+fn require_count(
+    check: &Check,
+    judged: &[JudgedAnswer<'_>],
+    least: usize,
+    most: usize,
+    redactor: &Redactor,
+) -> Step {
+    let total = judged.len();
     if least == 0 && most >= total {
         return Err(Failure::broken(format!(
             "there are only {total} answers, so this check cannot fail; lower its number"
         )));
     }
-    let fitting = fits.iter().filter(|fit| fit.truth == Truth::Yes).count();
-    let unknown: Vec<_> = fits.iter().filter(|fit| fit.is_unknown()).collect();
+
+    let fitting = judged.iter().filter(|entry| entry.truth == Truth::Yes).count();
+    let unknown: Vec<_> = judged.iter().filter(|entry| entry.is_unknown()).collect();
     // An answer that fits in part, or that could not be read, might be one too many.
-    let partial: Vec<_> = fits.iter().filter(|fit| fit.truth == Truth::Neither).collect();
-    let are_too_few = fitting + unknown.len() < least;
-    let is_one_list = matches!(fits, [only] if only.answer.value.items().is_some());
-    let counts_items = most > 0 && (least > 1 || !partial.is_empty());
-    if is_one_list && counts_items {
+    let partial: Vec<_> = judged.iter().filter(|entry| entry.truth == Truth::Neither).collect();
+
+    let is_one_list = matches!(judged, [only] if only.answer.value.items().is_some());
+    let seems_to_count_items = most > 0 && (least > 1 || !partial.is_empty());
+    if is_one_list && seems_to_count_items {
         return Err(Failure::broken(
             "this list is one answer; write: the answer contains, or: the length of the answer",
         ));
     }
-    if are_too_few || fitting + partial.len() > most {
-        let wanted = match (least, most) {
-            (_, usize::MAX) => format!("at least {least}"),
-            (0, 1..) => format!("at most {most}"),
-            _ => least.to_string(),
-        };
-        let head = Failure::violated(format!(
-            "{fitting} of {total} answers fit, and {wanted} should: {}",
-            expected(check)
-        ))
-        .titled(&format!("{fitting} of {total} answers fit, expected {wanted}"))
-        .titled(&format!(
-            "{fitting} of {total} answers are {}, expected {wanted}",
-            expected(check)
-        ));
-        let unfit = fits
-            .iter()
-            .filter(|fit| are_too_few && matches!(fit.truth, Truth::No | Truth::Vacuous(_)));
-        let listed =
-            partial.into_iter().chain(unfit).take(LISTED).map(|fit| fit.failure(check, redactor));
-        return Failure::all([head].into_iter().chain(listed));
+
+    // The count is wrong, whatever the unknown answers are.
+    let are_too_few = fitting + unknown.len() < least;
+    let are_too_many = fitting + partial.len() > most;
+    if are_too_few || are_too_many {
+        let mut offenders = partial;
+        if are_too_few {
+            offenders.extend(judged.iter().filter(|entry| entry.is_mismatch()));
+        }
+
+        let mut failures = vec![wrong_count(check, fitting, total, &describe_range(least, most))];
+        for entry in offenders.iter().take(MAX_LISTED) {
+            failures.push(entry.failure(check, redactor));
+        }
+        return Failure::all(failures);
     }
-    if let Some(first) = unknown
-        .first()
-        .filter(|_| fitting < least || fitting + partial.len() + unknown.len() > most)
+
+    let may_be_too_few = fitting < least;
+    let may_be_too_many = fitting + partial.len() + unknown.len() > most;
+    if let Some(first_unknown) = unknown.first()
+        && (may_be_too_few || may_be_too_many)
     {
-        return Err(first.failure(check, redactor));
+        return Err(first_unknown.failure(check, redactor));
     }
-    // An upper limit is a denial. If no answer fits, each that has the part must have been able to.
-    let has_part = fits.iter().any(|fit| fit.seen.is_some());
-    for fit in fits.iter().filter(|fit| fitting == 0 && (fit.seen.is_some() || !has_part)) {
-        if let Truth::Vacuous(why) = &fit.truth {
-            return Err(fit.refusal(why, check, redactor));
+
+    if fitting == 0 { require_could_have_fit(check, judged, redactor) } else { Ok(()) }
+}
+
+fn describe_range(least: usize, most: usize) -> String {
+    match (least, most) {
+        (_, usize::MAX) => format!("at least {least}"),
+        (0, 1..) => format!("at most {most}"),
+        _ => least.to_string(),
+    }
+}
+
+fn wrong_count(check: &Check, fitting: usize, total: usize, range: &str) -> Failure {
+    let condition = expected(check);
+    Failure::violated(format!("{fitting} of {total} answers fit, and {range} should: {condition}"))
+        .titled(&format!("{fitting} of {total} answers fit, expected {range}"))
+        .titled(&format!("{fitting} of {total} answers are {condition}, expected {range}"))
+}
+
+/// An upper limit is a negated check. So if no answer fits, the check passes only if the answers
+/// could have fit. If some answers have the checked part, only these are considered.
+fn require_could_have_fit(check: &Check, judged: &[JudgedAnswer<'_>], redactor: &Redactor) -> Step {
+    let any_has_part = judged.iter().any(|entry| entry.seen.is_some());
+    for entry in judged {
+        let is_considered = entry.seen.is_some() || !any_has_part;
+        if is_considered && let Truth::Vacuous(reason) = &entry.truth {
+            return Err(entry.inconclusive(reason, check, redactor));
         }
     }
     Ok(())
 }
 
-impl<'a> Fit<'a> {
-    fn of(check: &Check, answer: &'a Answer) -> Self {
-        let plain = |truth| Self { answer, truth, seen: None, is_unusable: false };
-        // A command that fails is no success, whatever it hides.
-        let has_failed = check.comparison == Comparison::Success
+/// One answer with the result of comparing it with the check.
+struct JudgedAnswer<'a> {
+    answer: &'a Answer,
+    truth: Truth,
+    /// The value that decided the result, if there is one.
+    seen: Option<Seen>,
+    /// Whether the answer is an error that no step expected. Such an answer often quotes the
+    /// request, so its text proves nothing.
+    is_unexpected_error: bool,
+}
+
+impl<'a> JudgedAnswer<'a> {
+    fn new(check: &Check, answer: &'a Answer) -> Self {
+        // A command that failed is not a success, whatever other error it hides.
+        let fails_anyway = check.comparison == Comparison::Success
             && answer.status.is_error()
             && !matches!(check.subject, Subject::Answers(Which::Count(..)));
-        if let Some(error) = answer.hidden_error.as_ref().filter(|_| !has_failed) {
-            return plain(Truth::unknown(error));
+        if !fails_anyway && let Some(error) = &answer.hidden_error {
+            return Self::without_value(answer, Truth::unknown(error));
         }
         if check.comparison.is_about_status() {
-            return plain(has_status(check, answer));
+            return Self::without_value(answer, compare_status(check, answer));
         }
-        let denied = check.comparison.denied();
-        let (truth, seen) = has_value(
-            denied.as_ref().unwrap_or(&check.comparison),
-            denied.is_some(),
-            &check.looks_at(),
-            answer,
-        );
+
+        // A negated comparison is judged in its positive form, and the result is turned round.
+        let positive = check.comparison.denied();
+        let is_negated = positive.is_some();
+        let comparison = positive.as_ref().unwrap_or(&check.comparison);
+        let PartVerdict { truth, seen } =
+            compare_part(comparison, is_negated, &check.looks_at(), answer);
+
         // A step may quote the error that `redis-cli` prints, since the exit code does not show it.
-        let is_quotation = matches!(
+        let compares_text = matches!(
             check.comparison,
             Comparison::Contains(_) | Comparison::Is(_) | Comparison::Matches(_)
         );
-        let is_quoted =
-            matches!(answer.status, Status::PrintedError(_)) && is_quotation && truth == Truth::Yes;
-        if answer.status.is_success() || answer.is_expected_error || is_quoted {
-            return Self { seen, ..plain(if denied.is_some() { truth.denied() } else { truth }) };
+        let is_printed_error = matches!(answer.status, Status::PrintedError(_));
+        let is_quoted_error = is_printed_error && compares_text && truth == Truth::Yes;
+
+        if answer.status.is_success() || answer.is_expected_error || is_quoted_error {
+            let truth = if is_negated { truth.denied() } else { truth };
+            return Self { answer, truth, seen, is_unexpected_error: false };
         }
-        Self { is_unusable: true, ..plain(wrong_arguments(answer).unwrap_or(Truth::Neither)) }
+        let truth = syntax_error(answer).unwrap_or(Truth::Neither);
+        Self { answer, truth, seen: None, is_unexpected_error: true }
+    }
+
+    fn without_value(answer: &'a Answer, truth: Truth) -> Self {
+        Self { answer, truth, seen: None, is_unexpected_error: false }
     }
 
     fn is_unknown(&self) -> bool {
         matches!(self.truth, Truth::Unknown(_))
     }
 
-    fn has_only_a_part(&self, check: &Check) -> bool {
-        matches!((&check.comparison, &self.seen), (Comparison::Contains(text), Some(seen)) if seen.value.text.contains(text))
+    fn is_mismatch(&self) -> bool {
+        matches!(self.truth, Truth::No | Truth::Vacuous(_))
     }
 
-    fn said(&self, check: &Check, redactor: &Redactor) -> String {
-        let special = self.seen.as_ref().and_then(|seen| seen.meaning.special(&seen.value.text));
-        let unit = self.seen.as_ref().and_then(|seen| assumed_unit(&check.comparison, seen));
-        let said = said(check, self.answer, self.seen.as_ref(), redactor);
-        match (special, unit) {
-            (Some(meaning), _) => format!("{said} ({meaning})"),
-            (None, Some(_)) if self.truth == Truth::Neither => {
-                format!("{said} (a negative time or size is in no range)")
-            }
-            (None, Some(unit)) => format!("{said} (read as {unit})"),
-            (None, None) => said,
+    /// Whether the value has the text of a `contains`, even if only within a longer word or number.
+    fn has_substring(&self, check: &Check) -> bool {
+        match (&check.comparison, &self.seen) {
+            (Comparison::Contains(text), Some(seen)) => seen.value.text.contains(text),
+            _ => false,
         }
     }
 
-    fn refusal(&self, why: &str, check: &Check, redactor: &Redactor) -> Failure {
-        Failure::broken(format!("{}; {why}", self.said(check, redactor)))
+    /// Describes the answer, with the special meaning or the assumed unit of its value.
+    fn describe(&self, check: &Check, redactor: &Redactor) -> String {
+        let description = said(check, self.answer, self.seen.as_ref(), redactor);
+        let Some(seen) = &self.seen else { return description };
+
+        if let Some(meaning) = seen.meaning.special(&seen.value.text) {
+            return format!("{description} ({meaning})");
+        }
+        match assumed_unit(&check.comparison, seen) {
+            Some(_) if self.truth == Truth::Neither => {
+                format!("{description} (a negative time or size is in no range)")
+            }
+            Some(unit) => format!("{description} (read as {unit})"),
+            None => description,
+        }
     }
 
+    fn inconclusive(&self, reason: &str, check: &Check, redactor: &Redactor) -> Failure {
+        Failure::broken(format!("{}; {reason}", self.describe(check, redactor)))
+    }
+
+    /// Builds the failure for an answer that does not fit.
     fn failure(&self, check: &Check, redactor: &Redactor) -> Failure {
+        if self.is_unexpected_error {
+            return unexpected_error(self.answer, redactor);
+        }
+
+        let has_upper_limit_only = matches!(check.subject, Subject::Answers(Which::Count(0, _)));
         let wanted = match &self.truth {
-            _ if self.is_unusable => return unexpected_error(self.answer, redactor),
-            Truth::Unknown(why) => return self.refusal(why, check, redactor),
+            Truth::Unknown(reason) => return self.inconclusive(reason, check, redactor),
             Truth::Neither if check.comparison.is_about_status() => "an answer".into(),
-            Truth::Neither if matches!(check.subject, Subject::Answers(Which::Count(0, _))) => {
-                "that no part of it fits".into()
-            }
-            _ if self.has_only_a_part(check) => {
-                format!(
-                    "{} that stands alone; for a part of a number, write: matches \"*…*\"",
-                    expected(check)
-                )
-            }
+            Truth::Neither if has_upper_limit_only => "that no part of it fits".into(),
+            _ if self.has_substring(check) => format!(
+                "{} that stands alone; for a part of a number, write: matches \"*…*\"",
+                expected(check)
+            ),
             _ => expected(check),
         };
-        let text = format!("{}; expected {wanted}", self.said(check, redactor));
+
+        let text = format!("{}; expected {wanted}", self.describe(check, redactor));
         let failure = violation(check, &self.answer.origin, self.seen.as_ref(), &text);
         title::of_check(failure, check, self.answer, self.seen.as_ref(), redactor)
     }
 }
 
-/// A command that Redis cannot read says nothing about the deployment.
-fn wrong_arguments(answer: &Answer) -> Option<Truth> {
-    answer
-        .status
-        .doubt()
-        .filter(|_| answer.status == Status::Error(ErrorOrigin::Syntax))
-        .map(Truth::unknown)
+/// Returns [`Truth::Unknown`] if Redis rejected the arguments of the command, since that says
+/// nothing about the deployment.
+fn syntax_error(answer: &Answer) -> Option<Truth> {
+    if answer.status != Status::Error(ErrorOrigin::Syntax) {
+        return None;
+    }
+    answer.status.doubt().map(Truth::unknown)
 }
 
-fn has_status(check: &Check, answer: &Answer) -> Truth {
+/// Judges a comparison about the status, such as `is a success` or `has status 200`.
+fn compare_status(check: &Check, answer: &Answer) -> Truth {
     let status = answer.status;
-    let doubt = status.doubt();
+    if status.is_silence() {
+        // "No answer is an error" proves nothing if no answer came.
+        if !answer.is_expected_error && check.forbids_a_status() {
+            return Truth::Neither;
+        }
+        return matches!(check.comparison, Comparison::NoAnswer).into();
+    }
+
     match &check.comparison {
-        // That no answer is an error proves nothing if none came.
-        _ if status.is_silence() && !answer.is_expected_error && check.forbids_a_status() => {
-            Truth::Neither
-        }
-        Comparison::NoAnswer => status.is_silence().into(),
-        _ if status.is_silence() => Truth::No,
-        Comparison::Status(wanted) => match status.code() {
-            Some(code) if matches!(status, Status::Http(_)) || *wanted < 256 => {
-                (usize::try_from(code) == Ok(*wanted)).into()
-            }
-            _ => Truth::unknown("it has no such status; write: is a success, or: is an error"),
-        },
+        Comparison::NoAnswer => Truth::No,
+        Comparison::Status(wanted) => compare_code(status, *wanted),
         Comparison::Error(text) if text.is_empty() && is_about_content(answer) => Truth::Yes,
-        Comparison::Error(text) if status.is_error() && answer.text.contains(text) => {
-            let is_vague =
-                ["", "ERR"].contains(&text.trim()) || status == Status::Error(ErrorOrigin::Name);
-            doubt
-                .filter(|_| is_vague && !check.forbids_a_status())
-                .map_or(Truth::Yes, Truth::unknown)
+        Comparison::Error(text) if status.is_error() => compare_error_text(text, check, answer),
+        Comparison::Success if status.is_success() => {
+            let command = answer.origin.kind.command();
+            command.is_none_or(|command| !command.is_declined_by(&answer.text)).into()
         }
-        Comparison::Error(text)
-            if status.is_error() && answer.text.to_lowercase().contains(&text.to_lowercase()) =>
-        {
-            Truth::unknown("the error has this text with other capitals; write it as it is")
-        }
-        Comparison::Success if status.is_success() => answer
-            .origin
-            .kind
-            .command()
-            .is_none_or(|command| !command.is_declined_by(&answer.text))
-            .into(),
-        _ => wrong_arguments(answer).or(doubt.map(Truth::vacuous)).unwrap_or(Truth::No),
+        _ => status_mismatch(answer),
     }
 }
 
-/// Whether the part of the answer fits a comparison that is no denial, and the value that shows why
-/// the check may fail.
-fn has_value(
+/// Compares an HTTP status or an exit code.
+fn compare_code(status: Status, wanted: usize) -> Truth {
+    let is_possible = matches!(status, Status::Http(_)) || wanted <= MAX_EXIT_CODE;
+    match status.code() {
+        Some(code) if is_possible => (usize::try_from(code) == Ok(wanted)).into(),
+        _ => Truth::unknown("it has no such status; write: is a success, or: is an error"),
+    }
+}
+
+/// Judges whether an answer that is an error is the one with this text.
+fn compare_error_text(wanted: &str, check: &Check, answer: &Answer) -> Truth {
+    if answer.text.contains(wanted) {
+        // A vague text also matches errors that the step does not mean, such as a failed login.
+        let is_vague = ["", "ERR"].contains(&wanted.trim())
+            || answer.status == Status::Error(ErrorOrigin::Name);
+        return match answer.status.doubt() {
+            Some(doubt) if is_vague && !check.forbids_a_status() => Truth::unknown(doubt),
+            _ => Truth::Yes,
+        };
+    }
+
+    if answer.text.to_lowercase().contains(&wanted.to_lowercase()) {
+        return Truth::unknown("the error has this text with other capitals; write it as it is");
+    }
+    status_mismatch(answer)
+}
+
+/// Returns the result for an answer with another status than the wanted one. It is a plain "no"
+/// unless the error is one that does not prove a refusal.
+fn status_mismatch(answer: &Answer) -> Truth {
+    if let Some(unknown) = syntax_error(answer) {
+        return unknown;
+    }
+    answer.status.doubt().map_or(Truth::No, Truth::vacuous)
+}
+
+/// The result of comparing one part of an answer.
+struct PartVerdict {
+    truth: Truth,
+    /// The value that shows why the check may fail. `None` if the answer lacks the part.
+    seen: Option<Seen>,
+}
+
+/// Compares a part of the answer. `comparison` is in its positive form, and `is_negated` says
+/// whether the step asks for the opposite.
+fn compare_part(
     comparison: &Comparison,
-    is_denied: bool,
+    is_negated: bool,
     part: &Part,
     answer: &Answer,
-) -> (Truth, Option<Seen>) {
-    let is_of_content = !matches!(part, Part::Header(_) | Part::Duration);
-    let (truth, seen) = match select(answer, part, comparison) {
-        // A mistyped name must not pass.
-        Err(Truth::No) if *comparison != Comparison::Present => {
-            (Truth::vacuous("correct the name, or write: is absent"), None)
-        }
-        Err(presence) => (presence, None),
-        Ok(all) => {
-            let truths: Vec<Truth> =
-                all.iter().map(|seen| compare(comparison, seen, answer)).collect();
-            let decisive =
-                truths.iter().position(|truth| *truth != Truth::from(!is_denied)).unwrap_or(0);
-            (Truth::of_each(truths), all.into_iter().nth(decisive))
-        }
-    };
-    if *part == Part::Length
-        && truth == Truth::No
-        && !is_denied
-        && let Some(doubt) =
-            seen.as_ref().and_then(|seen| doubt_about_length(comparison, seen, answer))
+) -> PartVerdict {
+    let mut verdict = compare_selected_values(comparison, is_negated, part, answer);
+
+    let has_wrong_length = *part == Part::Length && verdict.truth == Truth::No && !is_negated;
+    if has_wrong_length
+        && let Some(seen) = &verdict.seen
+        && let Some(doubt) = doubt_about_length(comparison, seen, answer)
     {
-        return (doubt, seen);
+        verdict.truth = doubt;
+        return verdict;
     }
-    // What was found in a part of the answer is in the whole of it.
-    let is_found =
-        truth == Truth::Yes && matches!(comparison, Comparison::Contains(_) | Comparison::Present);
-    // In a list or in lines, a name means each entry.
+
+    // In a list or in lines of text, a name means that field of each entry. In a map, or with a
+    // pointer, it means a single field.
     let is_map = matches!(answer.value.shape, Shape::Map(_));
-    let has_field =
-        matches!(part, Part::Field(name) if is_map || name.starts_with('/')) && seen.is_some();
-    let has_no_value = answer.status.is_silence()
-        || matches!(answer.status, Status::Error(_) | Status::PrintedError(_));
-    let truth = match &answer.gap {
-        _ if !is_of_content || has_field => truth,
-        Some(gap) if !is_found => Truth::unknown(gap),
-        _ if has_no_value && *comparison == Comparison::Present => {
-            Truth::vacuous("an error has no value; write: is an error")
-        }
-        _ if answer.status.is_silence() && truth == Truth::No => {
-            Truth::vacuous("there is no answer to search; write: does not arrive")
-        }
-        _ => truth,
-    };
-    (truth, seen)
+    let is_single_field = matches!(part, Part::Field(name) if is_map || name.starts_with('/'));
+    let has_found_single_field = is_single_field && verdict.seen.is_some();
+    let needs_whole_content =
+        !matches!(part, Part::Header(_) | Part::Duration) && !has_found_single_field;
+    if needs_whole_content
+        && let Some(doubt) = doubt_about_content(comparison, &verdict.truth, answer)
+    {
+        verdict.truth = doubt;
+    }
+    verdict
 }
 
-/// A length that is exactly that of the raw reply, as `redis-cli` numbers it, need not be a fault
-/// of the manifests.
+/// Compares each value that the part selects. The first value that speaks against the step is the
+/// one that a message shows.
+fn compare_selected_values(
+    comparison: &Comparison,
+    is_negated: bool,
+    part: &Part,
+    answer: &Answer,
+) -> PartVerdict {
+    let values = match select(answer, part, comparison) {
+        Ok(values) => values,
+        // A mistyped name must not pass.
+        Err(Truth::No) if *comparison != Comparison::Present => {
+            let truth = Truth::vacuous("correct the name, or write: is absent");
+            return PartVerdict { truth, seen: None };
+        }
+        Err(presence) => return PartVerdict { truth: presence, seen: None },
+    };
+
+    let truths: Vec<Truth> = values.iter().map(|seen| compare(comparison, seen, answer)).collect();
+    let passing = if is_negated { Truth::No } else { Truth::Yes };
+    let decisive = truths.iter().position(|truth| *truth != passing).unwrap_or(0);
+    PartVerdict { truth: Truth::of_each(truths), seen: values.into_iter().nth(decisive) }
+}
+
+/// Returns the result that replaces `truth` if the answer is incomplete, is an error, or never
+/// came.
+fn doubt_about_content(comparison: &Comparison, truth: &Truth, answer: &Answer) -> Option<Truth> {
+    // A text that is found in a part of the answer is also in the whole of it.
+    let is_found =
+        *truth == Truth::Yes && matches!(comparison, Comparison::Contains(_) | Comparison::Present);
+    if !is_found && let Some(reason) = &answer.gap {
+        return Some(Truth::unknown(reason));
+    }
+
+    let has_no_value = answer.status.is_silence()
+        || matches!(answer.status, Status::Error(_) | Status::PrintedError(_));
+    if has_no_value && *comparison == Comparison::Present {
+        return Some(Truth::vacuous("an error has no value; write: is an error"));
+    }
+    if answer.status.is_silence() && *truth == Truth::No {
+        return Some(Truth::vacuous("there is no answer to search; write: does not arrive"));
+    }
+    None
+}
+
+/// Returns [`Truth::Unknown`] if the step expects exactly the length of the raw reply, as
+/// `redis-cli` numbers it. Then the step may be wrong, and not the manifests.
 fn doubt_about_length(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Option<Truth> {
     let is_scan = answer.origin.kind.command()?.cursor().is_some();
     let (wanted, counted) = match (&answer.value.shape, comparison) {
@@ -350,8 +476,9 @@ fn doubt_about_length(comparison: &Comparison, seen: &Seen, answer: &Answer) -> 
         _ => return None,
     };
 
-    let (_, raw) = answer.reply.as_ref()?;
-    if answer.value.text.is_empty() || wanted.text != raw.as_array()?.len().to_string() {
+    let (_, raw_reply) = answer.reply.as_ref()?;
+    let raw_length = raw_reply.as_array()?.len();
+    if answer.value.text.is_empty() || wanted.text != raw_length.to_string() {
         return None;
     }
 

@@ -1,4 +1,6 @@
-//! The steps that keep a part of an answer under a name. `placeholders` puts it into later steps.
+//! The steps that keep a part of an answer under a name.
+//!
+//! The module `placeholders` puts the kept value into later steps.
 
 use super::{
     Exchange, Requests,
@@ -45,12 +47,13 @@ async fn an_excerpt_is_kept(
     keep(world, &part, name, |text| between(text, &unescaped(&before), &unescaped(&after)))
 }
 
-/// An empty `after` is the end of the text.
+/// Returns the first text between `before` and `after`. An empty `after` is the end of the text.
 fn between<'t>(text: &'t str, before: &str, after: &str) -> Option<&'t str> {
     let (_, rest) = text.split_once(before)?;
     if after.is_empty() { Some(rest) } else { rest.split_once(after).map(|(inner, _)| inner) }
 }
 
+/// Keeps a part of the last answer under this name. `excerpt` picks the text to keep from the part.
 fn keep(
     world: &mut World,
     part: &Part,
@@ -72,19 +75,18 @@ fn keep(
     let mut values: Vec<&str> =
         texts.iter().filter_map(|text| excerpt(text)).filter(|value| !value.is_empty()).collect();
     values.dedup();
+
     let value = match values[..] {
         [value] => value.to_owned(),
         [] => {
-            return Err(Failure::broken(format!(
-                "there is nothing to keep as {name}; {}",
-                answer.describe(redactor)
-            )));
+            let description = answer.describe(redactor);
+            let message = format!("there is nothing to keep as {name}; {description}");
+            return Err(Failure::broken(message));
         }
         _ => {
-            return Err(Failure::broken(format!(
-                "{} values could be kept as {name}; name one of them",
-                values.len()
-            )));
+            let count = values.len();
+            let message = format!("{count} values could be kept as {name}; name one of them");
+            return Err(Failure::broken(message));
         }
     };
 
@@ -93,21 +95,22 @@ fn keep(
     Ok(())
 }
 
-/// The values of the part; none if it is absent.
+/// Returns the texts of this part of the answer. The list is empty if the part is absent.
 fn texts_of(answer: &Answer, part: &Part, redactor: &Redactor) -> Step<Vec<String>> {
     if !answer.status.is_success() && !answer.is_expected_error {
         return Err(unexpected_error(answer, redactor));
     }
-    if let Some(gap) = answer.gap.as_ref().filter(|_| !matches!(part, Part::Header(_))) {
-        return Err(Failure::broken(gap));
+    // The headers are complete even if the body is not.
+    if let Some(reason) = &answer.gap
+        && !matches!(part, Part::Header(_))
+    {
+        return Err(Failure::broken(reason));
     }
 
-    let values = select(answer, part, &Comparison::Present)
-        .unwrap_or_default()
+    let selected = select(answer, part, &Comparison::Present).unwrap_or_default();
+    Ok(selected
         .into_iter()
-        .map(|seen| seen.value);
-    Ok(values
-        .filter(|value| !matches!(value.shape, Shape::Nothing))
-        .map(|value| value.text)
+        .filter(|seen| !matches!(seen.value.shape, Shape::Nothing))
+        .map(|seen| seen.value.text)
         .collect())
 }

@@ -1,5 +1,7 @@
-//! Remembers the keys that a scenario has written or found. Redis answers for a drained list as for
-//! a mistyped one.
+//! Remembers the keys that a scenario has written or found.
+//!
+//! Redis gives the same empty answer for a drained list as for a mistyped key. Only the history of
+//! the scenario can distinguish the two.
 
 use super::{
     answer::{Answer, Kind},
@@ -13,87 +15,107 @@ use cucumber::gherkin::{Step, StepType};
 use std::collections::HashSet;
 
 #[derive(Default)]
-struct Keys {
-    /// The arguments of each command that did or found something.
+struct KeyHistory {
+    /// The key names of each command that changed or found something.
     known: HashSet<String>,
-    /// Those that a command has deleted, or given an expiry.
-    ended: HashSet<String>,
+    /// The names among them that a command has deleted, or given an expiry.
+    removed: HashSet<String>,
 }
 
-/// Learns from these answers, and marks each that is empty by whether its key was seen before.
+/// Adds the keys of these answers to the history. Then marks each empty answer, depending on
+/// whether the scenario has seen its key before.
 pub(super) fn mark_unknown(world: &mut World, answers: &mut [Answer]) {
-    let may_be_lost = world.stage.case.scenario.steps.iter().take(world.step).any(may_lose_data);
-    let Keys { known, ended } = world.state.get_mut::<Keys>();
-    for command in answers
-        .iter()
-        .filter(|answer| has_content(answer))
-        .filter_map(|answer| answer.origin.kind.command())
-    {
-        known.extend(names(&command));
-        if ends_key(&command) {
-            ended.extend(names(&command));
+    let may_have_lost_data =
+        world.stage.case.scenario.steps.iter().take(world.step).any(may_lose_data);
+    let history = world.state.get_mut::<KeyHistory>();
+
+    for answer in answers.iter().filter(|answer| has_content(answer)) {
+        if let Some(command) = answer.origin.kind.command() {
+            history.record(&command);
         }
     }
 
-    for answer in answers.iter_mut().filter(|answer| answer.value.text.is_empty()) {
-        let key = answer.origin.kind.command().and_then(|command| command.listed_key());
-        answer.is_of_unknown_key = key.is_some_and(|key| !known.contains(&key));
-    }
-    for answer in answers.iter_mut().filter(|answer| is_empty(answer)) {
-        let Some(read) = answer.origin.kind.command().and_then(|command| names_read_by(&command))
-        else {
-            continue;
-        };
-        // "The balance is not 0" must not hold because a restart has lost it.
-        let is_explained = !may_be_lost || read.iter().any(|name| ended.contains(name));
-        answer.is_of_removed_key = is_explained && read.iter().all(|name| known.contains(name));
+    for answer in answers {
+        let command = answer.origin.kind.command();
+        if answer.value.text.is_empty() {
+            let key = command.as_ref().and_then(Command::listed_key);
+            answer.is_of_unknown_key = key.is_some_and(|key| !history.known.contains(&key));
+        }
+
+        if is_nil_or_empty(answer)
+            && let Some(names) = command.as_ref().and_then(names_read_by)
+        {
+            // "The balance is not 0" must not pass because a restart has lost the balance.
+            let is_explained =
+                !may_have_lost_data || names.iter().any(|name| history.removed.contains(name));
+            let was_known = names.iter().all(|name| history.known.contains(name));
+            answer.is_of_removed_key = is_explained && was_known;
+        }
     }
 }
 
+impl KeyHistory {
+    fn record(&mut self, command: &Command) {
+        self.known.extend(key_names(command));
+        if deletes_or_expires(command) {
+            self.removed.extend(key_names(command));
+        }
+    }
+}
+
+/// Whether Redis may lose data through this step, for example through a restart or a failover.
 fn may_lose_data(step: &Step) -> bool {
-    use Property::{
-        KeepsAnswer, OnlyReads, OnlyWaits, SendsHttpRequest, SendsRedisCommand, StartsRedis,
-    };
-    if let Some(line) = SendsRedisCommand.first_argument(step) {
-        return line.parse::<Command>().is_ok_and(|command| {
-            command.is("CLUSTER DEBUG FAILOVER REPLICAOF SENTINEL SHUTDOWN SLAVEOF")
-        });
+    const HARMLESS: [Property; 5] = [
+        Property::KeepsAnswer,
+        Property::OnlyReads,
+        Property::OnlyWaits,
+        Property::SendsHttpRequest,
+        Property::StartsRedis,
+    ];
+
+    if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
+        let Ok(command) = line.parse::<Command>() else { return false };
+        return command.is("CLUSTER DEBUG FAILOVER REPLICAOF SENTINEL SHUTDOWN SLAVEOF");
     }
-    step.ty != StepType::Then
-        && ![KeepsAnswer, OnlyReads, OnlyWaits, SendsHttpRequest, StartsRedis]
-            .iter()
-            .any(|harmless| harmless.is_of(step))
+
+    let is_action = step.ty != StepType::Then;
+    is_action && !HARMLESS.iter().any(|property| property.is_of(step))
 }
 
-fn ends_key(command: &Command) -> bool {
-    let has_expiry = command.is("SET") && command.has_option("EX EXAT PX PXAT");
-    has_expiry
+fn deletes_or_expires(command: &Command) -> bool {
+    let is_set_with_expiry = command.is("SET") && command.has_option("EX EXAT PX PXAT");
+    is_set_with_expiry
         || command.is("DEL EXPIRE EXPIREAT GETDEL HDEL PEXPIRE PEXPIREAT PSETEX SETEX UNLINK ZREM")
 }
 
-/// The arguments that may name a key. A field or a member has its key in front.
-fn names(command: &Command) -> Vec<String> {
-    if let [_, key, parts @ ..] = &command.words()[..]
+/// Returns the arguments that may name a key. A field or a member is named `<key> <field>`.
+fn key_names(command: &Command) -> Vec<String> {
+    if let [_, key, fields @ ..] = &command.words()[..]
         && command.is("HDEL HEXISTS HGET HINCRBY HMSET HSET HSETNX SADD ZADD ZINCRBY ZREM ZSCORE")
     {
-        return parts.iter().map(|part| format!("{key} {part}")).chain([key.clone()]).collect();
+        let mut names: Vec<String> = fields.iter().map(|field| format!("{key} {field}")).collect();
+        names.push(key.clone());
+        return names;
     }
 
-    let has_one_name = command.is("APPEND GETEX GETSET JSON.GET LINDEX LPOP LPUSH PSETEX RPOP \
-                                   RPUSH SET SETEX SETNX SPOP XADD");
-    command.words().into_iter().skip(1).take(if has_one_name { 1 } else { usize::MAX }).collect()
+    let arguments = command.words().into_iter().skip(1);
+    let has_one_key = command.is("APPEND GETEX GETSET JSON.GET LINDEX LPOP LPUSH PSETEX RPOP \
+                                  RPUSH SET SETEX SETNX SPOP XADD");
+    if has_one_key { arguments.take(1).collect() } else { arguments.collect() }
 }
 
-/// The key whose content the command returns, with its field or member.
+/// Returns the key whose content the command returns, with its field or member. Returns `None` if
+/// the command returns no such content.
 fn names_read_by(command: &Command) -> Option<Vec<String>> {
     if command.is("GET GETDEL GETEX HGET JSON.GET LINDEX LPOP RPOP SPOP ZSCORE") {
-        return Some(names(command));
+        return Some(key_names(command));
     }
     command.listed_key().map(|key| vec![key])
 }
 
-/// `redis-cli` prints nil as an empty line.
-fn is_empty(answer: &Answer) -> bool {
+/// Whether the answer is nil or an empty collection. An empty text counts only in the output of
+/// `redis-cli`, which prints nil as an empty line.
+fn is_nil_or_empty(answer: &Answer) -> bool {
     match (&answer.value.shape, &answer.origin.kind) {
         (Shape::Nothing, _) => true,
         (Shape::Text, Kind::Command(_)) => false,
@@ -101,6 +123,7 @@ fn is_empty(answer: &Answer) -> bool {
     }
 }
 
+/// Whether the answer shows that the command changed or found something.
 fn has_content(answer: &Answer) -> bool {
     answer.status.is_success()
         && !["", "0", "-2", "none", "(nil)"].contains(&answer.value.text.as_str())

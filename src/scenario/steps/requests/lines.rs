@@ -1,14 +1,16 @@
 //! Finds a field by its name in lines of text: `INFO`, `CLIENT LIST`, a `redis.conf`, or the
 //! metrics of Prometheus.
+//!
+//! If the field is not found, it decides whether the field is really absent, or may be mistyped.
 
 use super::{spelling, truth::Truth};
 use crate::scenario::steps::words::Command;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The fields that `INFO` has only at times, with their section. A `#` is a number, and a `*` any
-/// text.
-const OPTIONAL: [(&str, &str); 6] = [
+/// The fields that `INFO` does not always have, with their section. Spaces separate the patterns. A
+/// trailing `#` stands for a number, and a trailing `*` for any text.
+const OPTIONAL_FIELDS: [(&str, &str); 6] = [
     ("cmdstat_*", "Commandstats"),
     ("errorstat_*", "Errorstats"),
     ("latency_percentiles_usec_*", "Latencystats"),
@@ -25,168 +27,243 @@ const OPTIONAL: [(&str, &str); 6] = [
         "Persistence",
     ),
 ];
+/// A number of at least this size after a metric's value is taken for a timestamp.
+const MIN_TIMESTAMP: f64 = 1e9;
 
-/// `code="500"`, also with single quotes or none.
+/// Matches a label of a metric, such as `code="500"`, also with single quotes or without quotes.
 static LABEL: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#"\s*(\w+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s,"'~]+))\s*,?"#)
         .expect("a valid pattern")
 });
-/// A line with a name and a value.
+/// Matches a line with a name and a value.
 static FIELD: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^[\w.|-]+[:={ \t]").expect("a valid pattern"));
 
-/// Every value of the field. A metric has one for each series.
+/// Returns every value of the field. A metric has one value for each series.
 pub(super) fn values<'t>(text: &'t str, name: &str) -> Vec<&'t str> {
-    lines(text).filter_map(|line| in_line(line, name)).collect()
+    content_lines(text).filter_map(|line| value_in_line(line, name)).collect()
 }
 
-fn lines(text: &str) -> impl Iterator<Item = &str> {
+/// Returns the trimmed lines that are neither empty nor comments.
+fn content_lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// `role:master`, `db0:keys=3,expires=1` as `db0.keys`, `redis_up{job="a"} 1`, `maxmemory 1gb`, or
-/// `id=3 name=web`.
-fn in_line<'l>(line: &'l str, name: &str) -> Option<&'l str> {
-    if let Some(value) =
-        line.strip_prefix(name).and_then(|rest| rest.strip_prefix([':', ' ', '\t']))
-    {
-        return Some(plain(value.trim().trim_start_matches("= ")));
-    }
-    let nested = name
-        .split_once('.')
-        .and_then(|(outer, inner)| assigned(line.strip_prefix(outer)?.strip_prefix(':')?, inner));
-    sample(line, name).or(nested).or_else(|| assigned(line, name))
+fn value_in_line<'l>(line: &'l str, name: &str) -> Option<&'l str> {
+    leading_field_value(line, name)
+        .or_else(|| metric_value(line, name))
+        .or_else(|| nested_value(line, name))
+        .or_else(|| assigned_value(line, name))
 }
 
-/// Without the timestamp of a sample, and without quotes.
-fn plain(value: &str) -> &str {
-    match value.split_once(' ') {
-        Some((number, time))
-            if number.parse::<f64>().is_ok()
-                && time.parse::<f64>().is_ok_and(|time| time >= 1e9) =>
-        {
-            number
-        }
-        _ => ['"', '\'']
-            .into_iter()
-            .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
-            .unwrap_or(value),
-    }
+/// Reads a line such as `role:master` or `maxmemory 1gb`.
+fn leading_field_value<'l>(line: &'l str, name: &str) -> Option<&'l str> {
+    let value = line.strip_prefix(name)?.strip_prefix([':', ' ', '\t'])?;
+    Some(bare_value(value.trim().trim_start_matches("= ")))
 }
 
-fn assigned<'l>(text: &'l str, name: &str) -> Option<&'l str> {
+/// Reads a line such as `redis_up{job="a"} 1`. The line must have all labels that `name` has.
+fn metric_value<'l>(line: &'l str, name: &str) -> Option<&'l str> {
+    let wanted = MetricSeries::parse(name)?;
+    if !line.starts_with(wanted.metric) {
+        return None;
+    }
+
+    let series = MetricSeries::parse(line)?;
+    let has_labels = wanted.labels.iter().all(|label| series.labels.contains(label));
+    if series.metric != wanted.metric || !has_labels {
+        return None;
+    }
+    series.rest.split_whitespace().next()
+}
+
+/// Reads a name such as `db0.keys` from a line such as `db0:keys=3,expires=1`.
+fn nested_value<'l>(line: &'l str, name: &str) -> Option<&'l str> {
+    let (outer, inner) = name.split_once('.')?;
+    let assignments = line.strip_prefix(outer)?.strip_prefix(':')?;
+    assigned_value(assignments, inner)
+}
+
+/// Reads assignments such as `id=3 name=web`.
+fn assigned_value<'l>(text: &'l str, name: &str) -> Option<&'l str> {
     // The only assignment of a line may have spaces and commas in its value.
-    let only = text
-        .strip_prefix(name)
-        .and_then(|rest| rest.strip_prefix('='))
-        .filter(|value| !value.contains('='));
-    only.or_else(|| {
-        text.split([',', ' ']).find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
-    })
-    .map(plain)
+    if let Some(value) = strip_assignment(text, name)
+        && !value.contains('=')
+    {
+        return Some(bare_value(value));
+    }
+    text.split([',', ' ']).find_map(|part| strip_assignment(part, name)).map(bare_value)
 }
 
-type Labels<'t> = Vec<(&'t str, &'t str)>;
-
-/// The metric, its labels, and what follows them. `None` if the labels cannot be read.
-fn series(text: &str) -> Option<(&str, Labels<'_>, &str)> {
-    let Some((metric, rest)) = text.split_once('{') else { return Some((text, Vec::new(), "")) };
-    let (inside, after) = rest.rsplit_once('}')?;
-    let labels = LABEL.captures_iter(inside).map(|label| label.extract::<2>().1.into());
-    LABEL
-        .replace_all(inside, "")
-        .trim()
-        .is_empty()
-        .then(|| (metric.trim(), labels.collect(), after))
+/// Returns the rest of a text that begins with `<name>=`.
+fn strip_assignment<'l>(text: &'l str, name: &str) -> Option<&'l str> {
+    text.strip_prefix(name)?.strip_prefix('=')
 }
 
-fn sample<'l>(line: &'l str, name: &str) -> Option<&'l str> {
-    let (metric, wanted, _) = series(name).filter(|(metric, ..)| line.starts_with(metric))?;
-    let (own, labels, after) = series(line)?;
-    after
-        .split_whitespace()
-        .next()
-        .filter(|_| own == metric && wanted.iter().all(|label| labels.contains(label)))
+/// Removes the timestamp after the value of a metric, or the quotes around a value.
+fn bare_value(value: &str) -> &str {
+    if let Some((number, timestamp)) = value.split_once(' ')
+        && number.parse::<f64>().is_ok()
+        && timestamp.parse::<f64>().is_ok_and(|timestamp| timestamp >= MIN_TIMESTAMP)
+    {
+        return number;
+    }
+
+    ['"', '\'']
+        .into_iter()
+        .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
+        .unwrap_or(value)
 }
 
-/// Whether a field that has no value in the text is present.
+/// A Prometheus metric with its labels, such as `redis_up{job="a"}`.
+struct MetricSeries<'t> {
+    metric: &'t str,
+    /// The name and the value of each label.
+    labels: Vec<(&'t str, &'t str)>,
+    /// The text after the closing brace.
+    rest: &'t str,
+}
+
+impl<'t> MetricSeries<'t> {
+    /// Returns `None` if the labels cannot be read. A text without braces is all metric name.
+    fn parse(text: &'t str) -> Option<Self> {
+        let Some((metric, after_brace)) = text.split_once('{') else {
+            return Some(Self { metric: text, labels: Vec::new(), rest: "" });
+        };
+        let (inside, rest) = after_brace.rsplit_once('}')?;
+
+        let has_only_labels = LABEL.replace_all(inside, "").trim().is_empty();
+        if !has_only_labels {
+            return None;
+        }
+
+        let mut labels = Vec::new();
+        for captures in LABEL.captures_iter(inside) {
+            let (_, [name, value]) = captures.extract::<2>();
+            labels.push((name, value));
+        }
+        Some(Self { metric: metric.trim(), labels, rest })
+    }
+}
+
+/// For a field that was not found in the text: returns [`Truth::No`] if it is really absent, or
+/// else the reason to doubt its name.
 pub(super) fn presence(text: &str, name: &str) -> Truth {
-    let Some((base, wanted, _)) = series(name) else {
+    let Some(wanted) = MetricSeries::parse(name) else {
         return Truth::unknown("write each label as name=\"value\"; no other matcher works");
     };
-    if !wanted.is_empty() && !values(text, base).is_empty() {
-        let known: Labels<'_> = lines(text)
-            .filter_map(series)
-            .filter(|(own, ..)| *own == base)
-            .flat_map(|(_, labels, _)| labels)
-            .collect();
-        let unknown = wanted.iter().find(|(label, _)| known.iter().all(|(own, _)| own != label));
-        return unknown.map_or(Truth::No, |(label, _)| {
-            Truth::vacuous(format!("{base} has no label {label}; correct the name"))
-        });
+    if !wanted.labels.is_empty() && !values(text, wanted.metric).is_empty() {
+        return presence_of_series(text, &wanted);
     }
-    let outer = base.split('.').next().unwrap_or(base);
-    let mut words = lines(text).flat_map(|line| {
-        line.split(|letter: char| !letter.is_alphanumeric() && !"_-".contains(letter))
-    });
-    if words.any(|word| word.eq_ignore_ascii_case(outer)) {
+
+    let outer = outer_name(wanted.metric);
+    if has_word(text, outer) {
         return Truth::unknown(format!(
             "it has {outer} in another form; correct the name, or write: contains"
         ));
     }
-    // The names of commands are known, and many are alike.
-    if let Some(doubt) = spelling::doubt(outer, lines(text).flat_map(names))
-        .filter(|_| !outer.starts_with("cmdstat_"))
+
+    // The names of commands are known, and many of them are alike.
+    if !outer.starts_with("cmdstat_")
+        && let Some(doubt) = spelling::doubt(outer, content_lines(text).flat_map(field_names))
     {
         return Truth::Vacuous(doubt);
     }
-    if lines(text).any(|line| FIELD.is_match(line)) {
+
+    if content_lines(text).any(|line| FIELD.is_match(line)) {
         Truth::No
     } else {
         Truth::vacuous("it has no fields; write: does not contain")
     }
 }
 
-/// The first word of a line, and each name before a `=`.
-fn names(line: &str) -> impl Iterator<Item = &str> {
-    let assigned = line.split([' ', ',']).filter_map(|part| Some(part.split_once('=')?.0));
-    line.split([':', '=', '{', ' ', '\t']).take(1).chain(assigned)
-}
+/// For a metric that exists, but not with the wanted labels: the series is absent, unless the name
+/// of a label occurs in no series of the metric.
+fn presence_of_series(text: &str, wanted: &MetricSeries<'_>) -> Truth {
+    let metric = wanted.metric;
+    let known_labels: Vec<&str> = content_lines(text)
+        .filter_map(MetricSeries::parse)
+        .filter(|series| series.metric == metric)
+        .flat_map(|series| series.labels)
+        .map(|(label, _)| label)
+        .collect();
 
-/// The section of a field that `INFO` has only at times.
-pub(super) fn section_of(name: &str) -> Option<&'static str> {
-    let name = name.split('.').next().unwrap_or(name);
-    if name
-        .strip_prefix("cmdstat_")
-        .is_some_and(|command| !Command::is_name(command.split('|').next().unwrap_or(command)))
-    {
-        return None;
+    match wanted.labels.iter().find(|(label, _)| !known_labels.contains(label)) {
+        Some((label, _)) => {
+            Truth::vacuous(format!("{metric} has no label {label}; correct the name"))
+        }
+        None => Truth::No,
     }
-    OPTIONAL
-        .iter()
-        .find(|(patterns, _)| patterns.split(' ').any(|pattern| fits(pattern, name)))
-        .map(|(_, section)| *section)
 }
 
-fn fits(pattern: &str, name: &str) -> bool {
-    match name.strip_prefix(pattern.trim_end_matches(['*', '#'])) {
+/// Returns `db0` for `db0.keys`.
+fn outer_name(name: &str) -> &str {
+    name.split('.').next().unwrap_or(name)
+}
+
+/// Whether the text has this word outside of comments, in upper or lower case.
+fn has_word(text: &str, wanted: &str) -> bool {
+    content_lines(text)
+        .flat_map(|line| line.split(is_word_separator))
+        .any(|word| word.eq_ignore_ascii_case(wanted))
+}
+
+fn is_word_separator(letter: char) -> bool {
+    !letter.is_alphanumeric() && !"_-".contains(letter)
+}
+
+/// Returns the first word of a line, and each name before a `=`.
+fn field_names(line: &str) -> impl Iterator<Item = &str> {
+    let first_word = line.split([':', '=', '{', ' ', '\t']).take(1);
+    let assigned_names =
+        line.split([' ', ',']).filter_map(|part| part.split_once('=')).map(|(name, _)| name);
+    first_word.chain(assigned_names)
+}
+
+/// Returns the section of a field that `INFO` does not always have, or `None` for any other name.
+pub(super) fn section_of(name: &str) -> Option<&'static str> {
+    let name = outer_name(name);
+    if let Some(command) = name.strip_prefix("cmdstat_") {
+        let without_subcommand = command.split('|').next().unwrap_or(command);
+        if !Command::is_name(without_subcommand) {
+            return None;
+        }
+    }
+
+    for (patterns, section) in OPTIONAL_FIELDS {
+        if patterns.split(' ').any(|pattern| matches_pattern(pattern, name)) {
+            return Some(section);
+        }
+    }
+    None
+}
+
+fn matches_pattern(pattern: &str, name: &str) -> bool {
+    let prefix = pattern.trim_end_matches(['*', '#']);
+    match name.strip_prefix(prefix) {
         Some(number) if pattern.ends_with('#') => number.parse::<u32>().is_ok(),
         Some(rest) => rest.is_empty() || pattern.ends_with('*'),
         None => false,
     }
 }
 
-/// Whether a field that has no value in this reply to `INFO` is present.
+/// Like [`presence`], for a reply to `INFO`. There, only an optional field can be absent, and only
+/// if the reply has its section.
 pub(super) fn presence_in_info(text: &str, name: &str) -> Truth {
-    match (section_of(name), presence(text, name)) {
-        (_, unknown @ Truth::Unknown(_)) => unknown,
-        (_, Truth::Vacuous(doubt)) if lines(text).next().is_some() => Truth::Unknown(doubt),
-        (Some(section), _) if text.contains(&format!("# {section}")) => Truth::No,
-        (Some(section), _) => Truth::unknown(format!(
+    let has_content = content_lines(text).next().is_some();
+    match presence(text, name) {
+        Truth::Unknown(doubt) => return Truth::Unknown(doubt),
+        Truth::Vacuous(doubt) if has_content => return Truth::Unknown(doubt),
+        _ => {}
+    }
+
+    match section_of(name) {
+        Some(section) if text.contains(&format!("# {section}")) => Truth::No,
+        Some(section) => Truth::unknown(format!(
             "this reply cannot have {name}; send \"INFO {}\"",
             section.to_lowercase()
         )),
-        (None, _) => Truth::unknown(format!(
+        None => Truth::unknown(format!(
             "this reply has no field {name}; correct the name, or send \"INFO everything\""
         )),
     }

@@ -1,5 +1,6 @@
-//! Finds the errors of Redis in the log of a job. `redis-cli` prints them and exits with 0, so the
-//! job succeeds.
+//! Finds the errors of Redis in the log of a job.
+//!
+//! `redis-cli` prints such an error and exits with 0, so the job still succeeds.
 
 use super::{
     answer::{Answer, ErrorOrigin, Status, shown},
@@ -7,44 +8,50 @@ use super::{
 };
 use crate::scenario::steps::{World, caveat};
 
-/// How the refusals begin that do not go away with time.
-const REFUSALS: [&str; 5] =
+/// The beginnings of the errors that a retry does not cure.
+const PERMANENT_REFUSALS: [&str; 5] =
     ["NOAUTH ", "WRONGPASS ", "NOPERM ", "DENIED Redis", "ERR unknown command"];
+/// The texts that `redis-cli` may print before a reply.
+const REPLY_PREFIXES: [&str; 3] = ["(error) ", "SYNC with master failed: -", "ERROR: "];
 
+/// Returns the status of a job. Despite the exit code 0, it is an error if the log has a permanent
+/// refusal.
 pub(super) fn status(code: i32, log: &str) -> Status {
-    let refusal = log
-        .lines()
-        .map(reply_in)
-        .find(|reply| REFUSALS.iter().any(|start| reply.starts_with(start)));
+    let refusal = log.lines().map(strip_reply_prefix).find(|reply| is_permanent_refusal(reply));
     match refusal {
         Some(refusal) if code == 0 => Status::PrintedError(ErrorOrigin::of(refusal, None)),
         _ => Status::Exit(code),
     }
 }
 
-/// Names any other error beside the tick. The job may have expected it, or tried again.
+fn is_permanent_refusal(reply: &str) -> bool {
+    PERMANENT_REFUSALS.iter().any(|refusal| reply.starts_with(refusal))
+}
+
+/// Adds a caveat for each successful job that logs an error. This is no failure, because the job
+/// may have expected the error, or tried again.
 pub(super) fn state_errors(world: &mut World, answers: &[Answer]) {
     for answer in answers.iter().filter(|answer| answer.status.is_success()) {
         let Some(line) = answer.text.lines().find(|line| has_error(line)) else { continue };
+
         let job = &answer.origin.title;
-        let reason =
-            format!("{job} exits with 0, and logs: {}", shown(line, world.evidence().redactor()));
+        let error = shown(line, world.evidence().redactor());
+        let reason = format!("{job} exits with 0, and logs: {error}");
         caveat::add(world, format!("although {job} logs an error"), reason);
     }
 }
 
+/// Whether the job succeeded and logged no error.
 pub(super) fn is_clean(answer: &Answer) -> bool {
     answer.status.is_success() && !answer.text.lines().any(has_error)
 }
 
 fn has_error(line: &str) -> bool {
-    is_error_of_redis(reply_in(line))
+    is_error_of_redis(strip_reply_prefix(line))
         || line.contains("Could not connect to ")
-        || REFUSALS.iter().any(|start| line.contains(start))
+        || PERMANENT_REFUSALS.iter().any(|refusal| line.contains(refusal))
 }
 
-/// The line without what `redis-cli` prints before a reply.
-fn reply_in(line: &str) -> &str {
-    let prefixes = ["(error) ", "SYNC with master failed: -", "ERROR: "];
-    prefixes.iter().find_map(|prefix| line.strip_prefix(prefix)).unwrap_or(line)
+fn strip_reply_prefix(line: &str) -> &str {
+    REPLY_PREFIXES.iter().find_map(|prefix| line.strip_prefix(prefix)).unwrap_or(line)
 }

@@ -1,5 +1,9 @@
 //! The general steps: a request goes to an addressee, perhaps several times, and one check judges
 //! the answers.
+//!
+//! This file has the steps that send a request: a Redis command, an HTTP request, a call of an MCP
+//! tool, a shell command or a Job. The answers are stored as an `Exchange`, which the `Then` steps
+//! in `check.rs` compare.
 
 mod addressee;
 mod answer;
@@ -42,7 +46,7 @@ mod wrong_values;
 
 use self::redis::{RedisRequest, forget_last_write};
 use crate::{
-    manifest::{ObjectKey, Place},
+    manifest::{ManifestSet, ObjectKey, Place, Workload},
     plan::spec::declare,
     scenario::{
         protocol::{Answered, Hidden},
@@ -66,17 +70,17 @@ use answer::{Answer, Kind, Origin};
 use cookies::Cookies;
 use cucumber::{gherkin, given, when};
 use job_commands::JobCommands;
-use send::{Action, Call, Leg, Request};
+use send::{Action, Call, Request};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
 /// How long a request waits for a connection that is not expected to open: a Service learns of a
 /// ready pod with a delay.
 const ENDPOINT_DELAY: Duration = Duration::from_secs(3);
-/// The most answers of one request that the timeline holds.
-const RECORDED: usize = 50;
+/// The maximum number of answers to one request that are written to the timeline.
+const MAX_RECORDED_ANSWERS: usize = 50;
 
-/// What these steps share within a scenario.
+/// The state that the request and check steps of one scenario share.
 #[derive(Default)]
 struct Requests {
     last: Option<Exchange>,
@@ -87,10 +91,10 @@ struct Requests {
 struct Exchange {
     request: Request,
     answers: Vec<Answer>,
-    /// The index of the last step that sent or checked it.
+    /// The index of the last step that sent or checked the request.
     step: usize,
-    /// A step in Rust came next, which hides what is checked. So the request has waited through any
-    /// outage.
+    /// Whether a step written in Rust came next. Its checks cannot be known in advance, so the
+    /// request has waited through any outage.
     was_sent_alone: bool,
 }
 
@@ -114,14 +118,13 @@ async fn a_command_is_sent(
     exchange(world, Action::Redis(request), repetition).await
 }
 
-/// The answers of the master to one command.
+/// Sends one command to the master and returns the answers.
 pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Answer>> {
-    let request = Request {
-        action: Action::Redis(RedisRequest::new(command, Addressee::Master, Login::Usual, None)?),
-        repetition: Repetition::Times(1),
-    };
-    let patience = world.stage.default_timeout();
-    Box::pin(request.send(world, patience)).await
+    let redis_request = RedisRequest::new(command, Addressee::Master, Login::Usual, None)?;
+    let request =
+        Request { action: Action::Redis(redis_request), repetition: Repetition::Times(1) };
+    let timeout = world.stage.default_timeout();
+    Box::pin(request.send(world, timeout)).await
 }
 
 declare!(a_request_is_sent: SendsRequest, SendsHttpRequest, NeedsApplications, Names(3, "Service"));
@@ -138,13 +141,15 @@ async fn a_request_is_sent(
     repetition: Repetition,
 ) -> Step {
     form::require_method(&method)?;
-    let headers = headers(world, step)?;
-    let Behind { client, url, workloads, place } = connect(world, &service, &path).await?;
+    let headers = read_headers(world, step)?;
+    let ServiceRoute { client, url, workloads, place } =
+        prepare_route(world, &service, &path).await?;
+
     let origin = Origin { title: format!("{method} {url}"), place: Some(place), kind: Kind::Other };
     let request =
         HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() };
     let call = Call::Http(client, request, Cookies::of(world));
-    exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
+    exchange(world, Action::fixed(origin, call, workloads), repetition).await
 }
 
 declare!(a_tool_is_called: SendsRequest, NeedsApplications, Names(3, "Service"));
@@ -160,20 +165,21 @@ async fn a_tool_is_called(
     service: String,
     repetition: Repetition,
 ) -> Step {
-    let arguments = serde_json::from_str(if body(step).is_empty() { "{}" } else { body(step) })
-        .map(Value::Object);
-    let arguments = arguments.map_err(|error| {
+    let arguments_json = if body(step).is_empty() { "{}" } else { body(step) };
+    let arguments = serde_json::from_str(arguments_json).map(Value::Object).map_err(|error| {
         Failure::broken(format!("the arguments of {name} are not a JSON object: {error}"))
     })?;
-    let headers = headers(world, step)?.into_iter().collect();
-    let Behind { client, url, workloads, place } = connect(world, &service, &path).await?;
+    let headers = read_headers(world, step)?.into_iter().collect();
+    let ServiceRoute { client, url, workloads, place } =
+        prepare_route(world, &service, &path).await?;
+
     let origin = Origin {
         title: format!("the tool {name} at {url}"),
         place: Some(place),
         kind: Kind::Other,
     };
     let call = Call::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments };
-    exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
+    exchange(world, Action::fixed(origin, call, workloads), repetition).await
 }
 
 declare!(a_command_is_run: SendsRequest);
@@ -202,13 +208,14 @@ async fn a_command_is_run_here(
     repetition: Repetition,
 ) -> Step {
     world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
+
     let script = unescaped(&command);
     let origin =
         Origin { title: format!("`{script}`"), place: None, kind: Kind::Script(script.clone()) };
-    let call = Call::Local(Box::new(
-        Box::pin(command::local_command(world, &shell::prelude(&script), &script)).await?,
-    ));
-    exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
+    let prelude = shell::prelude(&script);
+    let local_command = Box::pin(command::local_command(world, &prelude, &script)).await?;
+    let call = Call::Local(Box::new(local_command));
+    exchange(world, Action::fixed(origin, call, Vec::new()), repetition).await
 }
 
 declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
@@ -221,91 +228,86 @@ declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
 async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> Step {
     let job = Box::pin(jobs::prepare(world, &name)).await?;
     let commands = Box::pin(JobCommands::watch(world, &job.key)).await?;
+
     let origin =
         Origin { title: job.key.to_string(), place: Some(job.place.clone()), kind: Kind::Other };
-    exchange(
-        world,
-        Action::Fixed(Box::new(Leg { origin, call: Call::Job(Box::new(job)) }), Vec::new()),
-        repetition,
-    )
-    .await?;
-    let answers = world
-        .state
-        .get::<Requests>()
-        .last
-        .as_ref()
-        .map(|last| last.answers.clone())
-        .unwrap_or_default();
+    let call = Call::Job(Box::new(job));
+    exchange(world, Action::fixed(origin, call, Vec::new()), repetition).await?;
+
+    let answers = match &world.state.get::<Requests>().last {
+        Some(last) => last.answers.clone(),
+        None => Vec::new(),
+    };
     logged_errors::state_errors(world, &answers);
-    match commands {
-        Some(commands) if answers.iter().all(logged_errors::is_clean) => {
-            Box::pin(commands.qualify_success(world)).await
-        }
-        _ => Ok(()),
+    if let Some(commands) = commands
+        && answers.iter().all(logged_errors::is_clean)
+    {
+        Box::pin(commands.qualify_success(world)).await?;
     }
+    Ok(())
 }
 
-/// Sends the request and keeps its answers for the checks that follow.
+/// Sends the request and stores its answers for the checks that follow.
 async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> Step {
-    let next = world.stage.case.scenario.steps.get(world.step + 1);
-    let was_sent_alone = next.is_some_and(|step| RustStep::of(step).is_some());
-    let next = next_check(world);
-    let patience = patience(world, next.as_ref());
+    let next_step = world.stage.case.scenario.steps.get(world.step + 1);
+    let is_next_step_rust = next_step.is_some_and(|step| RustStep::of(step).is_some());
+    let check = next_check(world);
+    let timeout = patience(world, check.as_ref());
+
     if !matches!(action, Action::Redis(_)) {
         forget_last_write(world);
     }
-    let is_operation = disruption::is_operation(world, &action, next.as_ref());
+    let is_operation = disruption::is_operation(world, &action, check.as_ref());
     if is_operation {
         Box::pin(watch::prepare_operation(world)).await?;
     }
-    let text = world
-        .stage
-        .case
-        .scenario
-        .steps
-        .get(world.step)
-        .map(|step| step.value.clone())
-        .unwrap_or_default();
-    let slow_snapshots = Box::pin(SlowSnapshots::before(world, &text)).await?;
-    let request = Request { action, repetition };
-    // If this one fails, the team's code must not get the answers to an earlier one.
+    let current_step = world.stage.case.scenario.steps.get(world.step);
+    let step_text = current_step.map(|step| step.value.clone()).unwrap_or_default();
+    let slow_snapshots = Box::pin(SlowSnapshots::before(world, &step_text)).await?;
+
+    // If this request fails, the team's code must not get the answers to an earlier one.
     world.state.get_mut::<Requests>().last = None;
-    let exchange = Exchange {
-        answers: Box::pin(request.send(world, patience)).await?,
-        request,
-        step: world.step,
-        was_sent_alone,
-    };
+    let request = Request { action, repetition };
+    let answers = Box::pin(request.send(world, timeout)).await?;
+    let exchange =
+        Exchange { request, answers, step: world.step, was_sent_alone: is_next_step_rust };
     exchange.record(world);
     slow_snapshots.end(world).await?;
+
     // A write that failed unchecked would look like lost data later.
-    if next.is_none() {
+    if check.is_none() {
         exchange.require_answers()?;
-        for failed in exchange.answers.iter().filter(|answer| !answer.status.is_success()) {
-            if !is_operation || !Box::pin(disruption::has_ended_redis(world, failed)).await? {
-                return Err(cookies::explain(
-                    world,
-                    message::unexpected_error(failed, world.evidence().redactor()),
-                ));
-            }
-        }
-        if let Some(error) = exchange.answers.iter().find_map(|answer| answer.hidden_error.clone())
-        {
-            return Err(Failure::broken(error));
-        }
+        require_no_errors(world, &exchange.answers, is_operation).await?;
     }
     world.state.get_mut::<Requests>().last = Some(exchange);
     Ok(())
 }
 
-/// The next step, if it checks answers.
-fn next_check(world: &World) -> Option<Check> {
-    let next = world.stage.case.scenario.steps.get(world.step + 1)?;
-    Check::of_step(&next.value).filter(|check| matches!(check.subject, Subject::Answers(_)))
+/// Fails if an answer is an error or hides one. An operation on the deployment may fail because it
+/// has ended Redis.
+async fn require_no_errors(world: &mut World, answers: &[Answer], is_operation: bool) -> Step {
+    for failed in answers.iter().filter(|answer| !answer.status.is_success()) {
+        if is_operation && Box::pin(disruption::has_ended_redis(world, failed)).await? {
+            continue;
+        }
+        let failure = message::unexpected_error(failed, world.evidence().redactor());
+        return Err(cookies::explain(world, failure));
+    }
+
+    match answers.iter().find_map(|answer| answer.hidden_error.clone()) {
+        Some(error) => Err(Failure::broken(error)),
+        None => Ok(()),
+    }
 }
 
-/// How long a request waits for a connection. A check with a time must not have an outage hidden
-/// from it.
+/// Returns the check of the next step, if that step checks answers.
+fn next_check(world: &World) -> Option<Check> {
+    let next_step = world.stage.case.scenario.steps.get(world.step + 1)?;
+    Check::of_step(&next_step.value).filter(|check| matches!(check.subject, Subject::Answers(_)))
+}
+
+/// Returns how long a request waits for a connection. Waiting must not hide an outage from a check
+/// that has a time limit or a duration.
 fn patience(world: &World, check: Option<&Check>) -> Duration {
     match check {
         Some(Check { wait: Wait::Within(_), .. }) => Duration::ZERO,
@@ -317,21 +319,25 @@ fn patience(world: &World, check: Option<&Check>) -> Duration {
 
 impl Exchange {
     fn require_answers(&self) -> Step {
-        match (&self.request.repetition, self.answers.is_empty()) {
-            (_, false) => Ok(()),
-            (Repetition::EachKey(pattern), true) => Err(Failure::broken(format!(
+        if !self.answers.is_empty() {
+            return Ok(());
+        }
+        match &self.request.repetition {
+            Repetition::EachKey(pattern) => Err(Failure::broken(format!(
                 "no key matches \"{pattern}\"; let an earlier step write such keys, or correct \
                  the pattern"
             ))),
-            (_, true) => Err(Failure::broken("the request went to no one")),
+            _ => Err(Failure::broken("the request went to no one")),
         }
     }
 
+    /// Writes the answers to the scenario's evidence: to the timeline and to `answer.txt`.
     fn record(&self, world: &World) {
         let evidence = world.evidence();
-        for answer in self.answers.iter().take(RECORDED) {
+        for answer in self.answers.iter().take(MAX_RECORDED_ANSWERS) {
             evidence.timeline("answer", json!({ "text": answer.describe(evidence.redactor()) }));
         }
+
         let text = match &self.answers[..] {
             [only] => only.text.clone(),
             several => several
@@ -344,37 +350,42 @@ impl Exchange {
     }
 }
 
-/// The text below a step. The parser keeps the rest of the opening line, such as the `json` of
-/// `"""json`.
+/// Returns the doc string below a step. The parser keeps the rest of the opening line, such as the
+/// `json` of `"""json`, so the first line is dropped.
 fn body(step: &gherkin::Step) -> &str {
     let text = step.docstring.as_deref().unwrap_or_default();
     text.split_once('\n').map_or(text, |(_, below)| below).trim()
 }
 
-/// The headers in the table below a step. Learns the passwords in them and in the body.
-fn headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
+/// Returns the headers in the table below a step. Registers the passwords in the headers and in
+/// the body, so that they are redacted.
+fn read_headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
     world.evidence().secrets_of(&json!(body(step)));
-    let rows = step.table.iter().flat_map(|table| &table.rows);
-    rows.map(|row| {
+
+    let mut headers = Vec::new();
+    for row in step.table.iter().flat_map(|table| &table.rows) {
         let [name, value] = &row[..] else {
             return Err(Failure::broken(
                 "each row of the table needs two cells: a header and its value",
             ));
         };
         world.evidence().secrets_of_header(name, value);
-        Ok((name.clone(), value.clone()))
-    })
-    .collect()
+        headers.push((name.clone(), value.clone()));
+    }
+    Ok(headers)
 }
 
-/// The answers to the last request, for the team's own code.
+/// Returns the answers to the last request, for the team's own code.
 pub(super) fn last_answers(world: &World) -> Step<Vec<Answered>> {
-    let last = world.state.get::<Requests>().last.as_ref().filter(|last| !last.answers.is_empty());
-    let last = last.ok_or_else(|| Failure::broken("there is no answer: send a request first"))?;
+    let last = match &world.state.get::<Requests>().last {
+        Some(last) if !last.answers.is_empty() => last,
+        _ => return Err(Failure::broken("there is no answer: send a request first")),
+    };
+
     let redactor = world.evidence().redactor();
-    let mut all = Vec::new();
+    let mut answers = Vec::new();
     for answer in &last.answers {
-        all.push(Answered {
+        answers.push(Answered {
             text: Hidden(answer.text.clone()),
             json: Hidden(answer.reply.as_ref().map(|(_, json)| json.clone())),
             status: answer.status.code(),
@@ -382,45 +393,60 @@ pub(super) fn last_answers(world: &World) -> Step<Vec<Answered>> {
             shown: redactor.text(&answer.describe(redactor)),
         });
     }
-    Ok(all)
+    Ok(answers)
 }
 
-/// The way to a path of a Service.
-struct Behind {
+/// Everything that is needed to send a request to a path of a Service.
+struct ServiceRoute {
+    /// A client pod in the namespace of the Service.
     client: Arc<Client>,
     url: String,
+    /// The workloads behind the Service.
     workloads: Vec<ObjectKey>,
+    /// The location of the first of these workloads in the manifests.
     place: Place,
 }
 
 /// Starts the workloads behind a Service, and a client pod in its namespace.
-async fn connect(world: &mut World, name: &str, path: &str) -> Step<Behind> {
+async fn prepare_route(world: &mut World, service_name: &str, path: &str) -> Step<ServiceRoute> {
     form::require_path(path)?;
     let set = world.stage.set()?;
-    let (service, mut port) = names::service(&set, name)?;
+    let (service, mut port) = names::service(&set, service_name)?;
     let key = service.key();
-    let mut behind: Vec<_> = set
-        .workloads()
-        .filter(|workload| {
-            workload.lasts() && services(&set, workload).any(|other| other.key() == key)
-        })
-        .collect();
-    // The idle half of a blue-green pair stays idle.
-    if behind.iter().any(|workload| workload.replicas() != Some(0)) {
-        behind.retain(|workload| workload.replicas() != Some(0));
-    }
-    let first = behind.first().ok_or_else(|| {
+
+    let backends = workloads_behind(&set, &key);
+    let first = backends.first().ok_or_else(|| {
         Failure::broken(format!("{key} selects no workload of the manifests ({})", service.place))
     })?;
     // The name of a headless Service leads straight to the pods.
     if service.json["spec"]["clusterIP"] == "None" {
         port = targets(&[service], first, port).first().copied().unwrap_or(port);
     }
-    for workload in &behind {
+
+    for workload in &backends {
         workloads::start(world, workload).await?;
     }
     let client = client_in(world, &key.namespace).await?;
-    let (workloads, place) =
-        (behind.iter().map(|workload| workload.object.key()).collect(), first.object.place.clone());
-    Ok(Behind { client, url: format!("http://{}:{port}{path}", key.name), workloads, place })
+    Ok(ServiceRoute {
+        client,
+        url: format!("http://{}:{port}{path}", key.name),
+        workloads: backends.iter().map(|workload| workload.object.key()).collect(),
+        place: first.object.place.clone(),
+    })
+}
+
+/// Returns the long-running workloads that a Service selects.
+fn workloads_behind<'set>(set: &'set ManifestSet, service: &ObjectKey) -> Vec<Workload<'set>> {
+    let mut backends = Vec::new();
+    for workload in set.workloads() {
+        if workload.lasts() && services(set, &workload).any(|other| other.key() == *service) {
+            backends.push(workload);
+        }
+    }
+
+    // The idle half of a blue-green pair stays idle.
+    if backends.iter().any(|workload| workload.replicas() != Some(0)) {
+        backends.retain(|workload| workload.replicas() != Some(0));
+    }
+    backends
 }

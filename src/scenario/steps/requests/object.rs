@@ -1,5 +1,7 @@
-//! An object of the manifests as its author sees it: with the API server's defaults, and with a
-//! Secret's data decoded.
+//! Turns an object of the manifests into a value that a check can compare: as it is written, or
+//! with the API server's defaults. The data of a Secret is decoded in both cases.
+//!
+//! Also decides whether the name of a missing object is probably a mistake.
 
 use super::{
     spelling,
@@ -15,88 +17,119 @@ use crate::{
 };
 use serde_json::{Value, json};
 
+/// Returns the object as it is written in the manifests.
 pub(super) fn written(object: &Object) -> Typed {
-    typed(&object.json)
+    with_decoded_secret(&object.json)
 }
 
+/// Returns the object with the defaults that the API server fills in, and without a status.
 pub(super) fn with_defaults(object: &Object) -> Typed {
     let mut json = object.json.clone();
     defaults::fill(&mut json);
-    // No controller of the local target reads these.
+
+    // These defaults are added here because no controller of the local target reads them.
     if object.kind() == "CronJob" {
-        let spec = json!({ "concurrencyPolicy": "Allow", "suspend": false, "successfulJobsHistoryLimit": 3, "failedJobsHistoryLimit": 1 });
+        let spec = json!({
+            "concurrencyPolicy": "Allow",
+            "suspend": false,
+            "successfulJobsHistoryLimit": 3,
+            "failedJobsHistoryLimit": 1
+        });
         complete(&mut json, json!({ "spec": spec }));
     }
+
     if let Some(fields) = json.as_object_mut() {
         fields.shift_remove("status");
     }
-    typed(&json)
+    with_decoded_secret(&json)
 }
 
-fn typed(object: &Value) -> Typed {
+/// Converts an object. Each value in the `data` of a Secret is decoded, and keeps its base64 as an
+/// alias.
+fn with_decoded_secret(object: &Value) -> Typed {
     let mut typed = Typed::of_json(object);
     if object["kind"] == "Secret"
         && let Shape::Map(fields) = &mut typed.shape
-        && let Some((_, Typed { shape: Shape::Map(data), .. })) =
-            fields.iter_mut().find(|(name, _)| name == "data")
+        && let Some((_, data)) = fields.iter_mut().find(|(name, _)| name == "data")
+        && let Shape::Map(entries) = &mut data.shape
     {
-        for (name, value) in data {
+        for (name, value) in entries {
             if let Some(bytes) = json::bytes(&object["data"][name.as_str()]) {
-                *value = Typed {
-                    alias: Some(value.text.clone()),
-                    ..Typed::text(String::from_utf8_lossy(&bytes))
-                };
+                let decoded = Typed::text(String::from_utf8_lossy(&bytes));
+                *value = Typed { alias: Some(value.text.clone()), ..decoded };
             }
         }
     }
     typed
 }
 
-/// Why no object could have had this name, which none has.
+/// For a name that matches no object, returns the reason why that does not prove an absence: the
+/// name is invalid, looks mistyped, or belongs to an object that is only created at run time.
+///
+/// A kind and a namespace may precede the object's name, each followed by a `/`.
 pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> {
-    let mut parts: Vec<&str> = name.split('/').collect();
-    let own = parts.pop().unwrap_or_default();
-    let is_valid = |letter: char| {
-        letter.is_ascii_lowercase() || letter.is_ascii_digit() || "-._:".contains(letter)
-    };
-    if own.is_empty() || !own.chars().all(is_valid) {
+    let mut qualifiers: Vec<&str> = name.split('/').collect();
+    let bare_name = qualifiers.pop().unwrap_or_default();
+    if bare_name.is_empty() || !bare_name.chars().all(is_allowed_in_name) {
         return Some(format!(
-            "no object can have the name \"{own}\"; write KIND/NAME, without wildcards"
+            "no object can have the name \"{bare_name}\"; write KIND/NAME, without wildcards"
         ));
     }
-    let is_known_kind = |part: &str| {
-        is_kind(part) || set.objects.iter().any(|object| names_kind(part, object.kind()))
-    };
-    let is_namespace = |part: &str| set.objects.iter().any(|object| object.namespace() == part);
-    let kind = parts.iter().copied().find(|part| is_known_kind(part));
-    if let Some(unknown) = parts.iter().find(|part| !is_known_kind(part) && !is_namespace(part)) {
-        // A variant may leave out a whole namespace.
-        let elsewhere = kind.map(|kind| format!("{kind}/{own}"));
-        if elsewhere.is_none_or(|name| set.objects.iter().any(|object| object.is_called(&name))) {
+
+    let kind = qualifiers.iter().copied().find(|word| is_known_kind(set, word));
+    let unknown_qualifier =
+        qualifiers.iter().find(|word| !is_known_kind(set, word) && !is_namespace(set, word));
+    if let Some(unknown) = unknown_qualifier {
+        // A variant may leave out a whole namespace. So with a known kind, the unknown word is a
+        // mistake only if the object exists in another namespace.
+        let is_mistake = match kind {
+            Some(kind) => has_object(set, &format!("{kind}/{bare_name}")),
+            None => true,
+        };
+        if is_mistake {
             return Some(format!(
                 "{unknown} is no known kind, and no namespace of the manifests; correct it, or \
                  leave it out"
             ));
         }
     }
-    let of_kind =
+
+    let objects_of_kind =
         set.objects.iter().filter(|object| kind.is_none_or(|kind| names_kind(kind, object.kind())));
-    if let Some(doubt) =
-        spelling::doubt(own, of_kind.map(Object::name).filter(|other| *other != own))
-    {
+    let other_names = objects_of_kind.map(Object::name).filter(|other| *other != bare_name);
+    if let Some(doubt) = spelling::doubt(bare_name, other_names) {
         return Some(doubt);
     }
-    let is_made_kind = kind
+
+    let may_be_pod_or_claim = kind
         .is_none_or(|kind| names_kind(kind, "Pod") || names_kind(kind, "PersistentVolumeClaim"));
-    let maker = set.of_kind("StatefulSet").find(|maker| is_made_kind && makes(maker, own))?;
-    Some(format!("{} makes it when it runs; check that object", maker.key()))
+    if !may_be_pod_or_claim {
+        return None;
+    }
+    let owner = set.of_kind("StatefulSet").find(|owner| creates(owner, bare_name))?;
+    Some(format!("{} makes it when it runs; check that object", owner.key()))
+}
+
+fn is_allowed_in_name(letter: char) -> bool {
+    letter.is_ascii_lowercase() || letter.is_ascii_digit() || "-._:".contains(letter)
+}
+
+fn is_known_kind(set: &ManifestSet, word: &str) -> bool {
+    is_kind(word) || set.objects.iter().any(|object| names_kind(word, object.kind()))
+}
+
+fn is_namespace(set: &ManifestSet, word: &str) -> bool {
+    set.objects.iter().any(|object| object.namespace() == word)
+}
+
+fn has_object(set: &ManifestSet, name: &str) -> bool {
+    set.objects.iter().any(|object| object.is_called(name))
 }
 
 /// Whether the name is that of a pod, a claim or a claim template of the StatefulSet.
-fn makes(stateful_set: &Object, name: &str) -> bool {
-    let stem = name
-        .rsplit_once('-')
-        .filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())
-        .map(|(stem, _)| stem);
-    stem == Some(stateful_set.name()) || claim_template(stateful_set, name).is_some()
+fn creates(stateful_set: &Object, name: &str) -> bool {
+    let is_pod = name.rsplit_once('-').is_some_and(|(stem, ordinal)| {
+        ordinal.parse::<u32>().is_ok() && stem == stateful_set.name()
+    });
+    is_pod || claim_template(stateful_set, name).is_some()
 }

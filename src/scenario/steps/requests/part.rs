@@ -1,4 +1,8 @@
-//! Takes from an answer the part that a check looks at, with its meaning.
+//! Selects the part of an answer that a check compares: the whole answer, a field, a header, the
+//! length or the duration.
+//!
+//! Each selected value comes with its meaning, such as its unit. If the part is not found, a
+//! [`Truth`] says whether that proves its absence.
 
 use super::{
     answer::{Answer, Kind, Status},
@@ -15,6 +19,8 @@ use crate::{
 /// The counters of `INFO` whose line is left out while they are 0.
 const COUNTERS: [&str; 6] =
     [".keys", ".expires", ".calls", ".failed_calls", ".rejected_calls", ".count"];
+/// A field whose name starts with one of these is read like a field of `INFO`.
+const REDIS_FIELD_PREFIXES: [&str; 3] = ["redis_", "maxmemory", "used_memory"];
 pub(super) const NOTHING_SEARCHED: &str =
     "nothing was searched; correct the key, or write: is absent";
 
@@ -23,132 +29,159 @@ pub(super) struct Seen {
     pub(super) value: Typed,
     pub(super) meaning: Meaning,
     pub(super) units: Units,
-    /// The name of its field or setting.
+    /// The name of its field or setting; empty if it has none.
     pub(super) name: String,
+    /// Whether the value stands for the whole answer.
     pub(super) is_whole: bool,
 }
 
-/// The values of the part, each of which must fit. If there is none, the error says whether the
-/// part is present.
+/// The selected values, each of which must fit the comparison. If there is no value, the error says
+/// whether the part is present.
 pub(super) type Selected = Result<Vec<Seen>, Truth>;
 
-/// The comparison is no denial.
+/// Selects a part of an answer. `comparison` must be a positive one, such as `is`, and not its
+/// denial.
 pub(super) fn select(answer: &Answer, part: &Part, comparison: &Comparison) -> Selected {
     let kind = &answer.origin.kind;
-    let is_nothing = matches!(answer.value.shape, Shape::Nothing);
-    match (part, kind) {
-        (_, Kind::Missing(doubt)) => Err(doubt.clone().map_or(Truth::No, Truth::Vacuous)),
-        (Part::Duration, _) => Ok(vec![seen(
-            answer,
-            Typed::text(format!("{:.1} ms", answer.took.as_secs_f64() * 1000.0)),
-            Meaning::UNKNOWN,
-        )]),
-        (Part::Header(name), _) => header(answer, name, comparison),
-        _ if is_nothing && kind.setting().is_some() => {
+    if let Kind::Missing(doubt) = kind {
+        return Err(doubt.clone().map_or(Truth::No, Truth::Vacuous));
+    }
+
+    let is_nil = matches!(answer.value.shape, Shape::Nothing);
+    match part {
+        Part::Duration => {
+            let duration = format!("{:.1} ms", answer.took.as_secs_f64() * 1000.0);
+            Ok(vec![unnamed_value(answer, Typed::text(duration), Meaning::UNKNOWN)])
+        }
+        Part::Header(name) => select_header(answer, name, comparison),
+        _ if is_nil && kind.setting().is_some() => {
             Err(Truth::vacuous("this Redis has no such setting; correct the name"))
         }
         _ if answer.text.is_empty() && kind.is("CONFIG|GET INFO") => {
             Err(Truth::vacuous("this Redis has nothing of this name; correct it"))
         }
-        (Part::Whole, _) => Ok(vec![whole(answer, comparison)]),
-        _ if is_nothing => Err(Truth::vacuous(NOTHING_SEARCHED)),
-        (Part::Length, _) => length(answer, comparison),
-        (Part::Field(name), _) => match kind.document() {
-            Some(document) => in_document(answer, document, name, comparison),
-            None if name.is_empty() || name.starts_with('/') => at_pointer(answer, name),
-            None => named(answer, name, comparison),
+        Part::Whole => Ok(vec![whole_value(answer, comparison)]),
+        _ if is_nil => Err(Truth::vacuous(NOTHING_SEARCHED)),
+        Part::Length => select_length(answer, comparison),
+        Part::Field(name) => match kind.document() {
+            Some(document) => select_in_document(answer, document, name, comparison),
+            None if is_pointer(name) => select_by_pointer(answer, name),
+            None => select_by_name(answer, name, comparison),
         },
     }
 }
 
-fn seen(answer: &Answer, value: Typed, meaning: Meaning) -> Seen {
+/// Whether a step names a field by a JSON pointer, and not by a plain name.
+fn is_pointer(field: &str) -> bool {
+    field.is_empty() || field.starts_with('/')
+}
+
+fn unnamed_value(answer: &Answer, value: Typed, meaning: Meaning) -> Seen {
     Seen { value, meaning, units: answer.origin.kind.units(), name: String::new(), is_whole: false }
 }
 
-fn whole(answer: &Answer, comparison: &Comparison) -> Seen {
+fn whole_value(answer: &Answer, comparison: &Comparison) -> Seen {
     let kind = &answer.origin.kind;
-    let main = match (kind.command().and_then(|command| command.layout()), comparison) {
+    let layout = kind.command().and_then(|command| command.layout());
+
+    // In a reply such as that of `ROLE`, one item is the answer and the others describe it.
+    let main_item = match (layout, comparison) {
         (Some(Layout::Record(index)), Comparison::Is(wanted)) if wanted.text != answer.text => {
             answer.value.items().and_then(|items| items.get(index))
         }
         _ => None,
     };
+    let value = main_item.unwrap_or(&answer.value).clone();
     Seen {
         name: kind.setting().unwrap_or_default(),
         is_whole: true,
-        ..seen(answer, main.unwrap_or(&answer.value).clone(), kind.meaning())
+        ..unnamed_value(answer, value, kind.meaning())
     }
 }
 
-fn header(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
+fn select_header(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
     if !matches!(answer.status, Status::Http(_)) {
         return Err(Truth::unknown("it has no headers; only an HTTP answer has"));
     }
     if name.is_empty() || name.contains([':', ' ', '*']) {
         return Err(Truth::unknown("no header can have this name; write it like Retry-After"));
     }
+
     let meaning = Meaning::of_header(name);
-    match (answer.header(name), comparison) {
-        (lines, _) if lines.is_empty() => {
-            Err(spelling::doubt(name, answer.headers.iter().map(|(own, _)| own.as_str()))
-                .map_or(Truth::No, Truth::Vacuous))
+    let lines = answer.header(name);
+    if lines.is_empty() {
+        let header_names = answer.headers.iter().map(|(header, _)| header.as_str());
+        return Err(spelling::doubt(name, header_names).map_or(Truth::No, Truth::Vacuous));
+    }
+    if matches!(comparison, Comparison::Contains(_)) {
+        return Ok(vec![unnamed_value(answer, Typed::text(lines.join(", ")), meaning)]);
+    }
+    Ok(lines.into_iter().map(|line| unnamed_value(answer, Typed::text(line), meaning)).collect())
+}
+
+fn select_length(answer: &Answer, comparison: &Comparison) -> Selected {
+    let (length, unit) = measure(answer, comparison)?;
+    let meaning = Meaning { unit, ..Meaning::UNKNOWN };
+    Ok(vec![unnamed_value(answer, Typed::of_json(&length.into()), meaning)])
+}
+
+/// Returns the length of an answer, and the unit of that length.
+fn measure(answer: &Answer, comparison: &Comparison) -> Result<(usize, Unit), Truth> {
+    if counts_name_and_value(answer, comparison) {
+        return Ok((2, Unit::Plain));
+    }
+
+    let kind = &answer.origin.kind;
+    match &answer.value.shape {
+        Shape::List(_) if kind.command().is_some_and(|command| command.has_envelope()) => {
+            Err(Truth::unknown(
+                "the items of this reply are not its entries; compare a field of it, or send XLEN \
+                 or XRANGE",
+            ))
         }
-        (lines, Comparison::Contains(_)) => {
-            Ok(vec![seen(answer, Typed::text(lines.join(", ")), meaning)])
+        Shape::List(items) if kind.is("HMGET MGET ZMSCORE") && has_nil(items) => {
+            Err(Truth::unknown("some of its items are nil; write: the answer is present"))
         }
-        (lines, _) => {
-            Ok(lines.into_iter().map(|line| seen(answer, Typed::text(line), meaning)).collect())
+        Shape::List(items) | Shape::Set(items) => Ok((items.len(), Unit::Plain)),
+        Shape::Map(fields) => Ok((fields.len(), Unit::Plain)),
+        Shape::Text => measure_text(answer, comparison),
+        Shape::Nothing | Shape::Flag | Shape::Number => {
+            Err(Truth::unknown("a number has no length; leave out: the length of"))
         }
     }
 }
 
-fn length(answer: &Answer, comparison: &Comparison) -> Selected {
+fn has_nil(items: &[Typed]) -> bool {
+    items.iter().any(|item| matches!(item.shape, Shape::Nothing))
+}
+
+/// Returns the length of a text: in lines for a listing, in bytes if the check names a unit, and
+/// otherwise in characters.
+fn measure_text(answer: &Answer, comparison: &Comparison) -> Result<(usize, Unit), Truth> {
+    let kind = &answer.origin.kind;
+    if kind.is("CLIENT|LIST CLUSTER|NODES") {
+        return Ok((answer.text.lines().count(), Unit::Plain));
+    }
+    if kind.has_cli() && !kind.is("CONFIG|GET GET HGET") {
+        return Err(Truth::unknown(
+            "this output may be a list or a number; send the command with: is sent to Redis",
+        ));
+    }
+    if answer.value.opened().is_some_and(|inner| inner.items().is_some()) {
+        return Err(Truth::unknown(
+            "this text holds a list of JSON; send STRLEN for its size, or check that a field such \
+             as /2 is present",
+        ));
+    }
+
     let is_in_bytes = match comparison {
         Comparison::Is(wanted) => wanted.has_unit(),
         Comparison::Range(low, high) => low.iter().chain(high).any(Value::has_unit),
         _ => false,
     };
-    let (length, unit) = match &answer.value.shape {
-        _ if counts_name_and_value(answer, comparison) => (2, Unit::Plain),
-        Shape::List(_)
-            if answer.origin.kind.command().is_some_and(|command| command.has_envelope()) =>
-        {
-            return Err(Truth::unknown(
-                "the items of this reply are not its entries; compare a field of it, or send XLEN \
-                 or XRANGE",
-            ));
-        }
-        Shape::List(items)
-            if answer.origin.kind.is("HMGET MGET ZMSCORE")
-                && items.iter().any(|item| matches!(item.shape, Shape::Nothing)) =>
-        {
-            return Err(Truth::unknown("some of its items are nil; write: the answer is present"));
-        }
-        Shape::List(items) | Shape::Set(items) => (items.len(), Unit::Plain),
-        Shape::Map(fields) => (fields.len(), Unit::Plain),
-        Shape::Text if answer.origin.kind.is("CLIENT|LIST CLUSTER|NODES") => {
-            (answer.text.lines().count(), Unit::Plain)
-        }
-        Shape::Text
-            if answer.origin.kind.has_cli() && !answer.origin.kind.is("CONFIG|GET GET HGET") =>
-        {
-            return Err(Truth::unknown(
-                "this output may be a list or a number; send the command with: is sent to Redis",
-            ));
-        }
-        Shape::Text if answer.value.opened().is_some_and(|inner| inner.items().is_some()) => {
-            return Err(Truth::unknown(
-                "this text holds a list of JSON; send STRLEN for its size, or check that a field \
-                 such as /2 is present",
-            ));
-        }
-        Shape::Text if is_in_bytes => (answer.value.text.len(), Unit::Size(1.0)),
-        Shape::Text => (answer.value.text.chars().count(), Unit::Size(1.0)),
-        Shape::Nothing | Shape::Flag | Shape::Number => {
-            return Err(Truth::unknown("a number has no length; leave out: the length of"));
-        }
-    };
-    Ok(vec![seen(answer, Typed::of_json(&length.into()), Meaning { unit, ..Meaning::UNKNOWN })])
+    let text = &answer.value.text;
+    let length = if is_in_bytes { text.len() } else { text.chars().count() };
+    Ok((length, Unit::Size(1.0)))
 }
 
 /// Whether a length is that of the reply to `CONFIG GET`, and not that of the value in it.
@@ -157,131 +190,165 @@ pub(super) fn counts_name_and_value(answer: &Answer, comparison: &Comparison) ->
     is_of_one_setting && matches!(comparison, Comparison::Is(wanted) if wanted.text == "2")
 }
 
-/// A field with the meaning that its name has in this answer.
-fn of_field(answer: &Answer, mut value: Typed, name: &str) -> Seen {
+/// Returns the value of a field, with the meaning that its name has in this answer.
+fn field_value(answer: &Answer, mut value: Typed, name: &str) -> Seen {
     let kind = &answer.origin.kind;
-    let report = kind.command().filter(Command::is_report);
-    let meaning = match (&report, kind) {
+    let report_command = kind.command().filter(Command::is_report);
+    let is_redis_field = REDIS_FIELD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    let meaning = match (&report_command, kind) {
         (Some(command), _) => Meaning::of_report(&command.name(), name),
         (None, Kind::Object(_) | Kind::File(Some(_))) => Meaning::of_resource(name),
         // A `redis.conf`, the metrics of an exporter, or fields of `INFO` that an application
         // passes on.
         (None, Kind::File(None)) => Meaning { choices: "", ..Meaning::of_report("", name) },
-        _ if ["redis_", "maxmemory", "used_memory"].iter().any(|start| name.starts_with(start)) => {
-            Meaning::of_report("", name)
-        }
+        _ if is_redis_field => Meaning::of_report("", name),
         _ => Meaning::of_field(name),
     };
-    if report.is_some() && matches!(value.shape, Shape::Text) {
+
+    if report_command.is_some() && matches!(value.shape, Shape::Text) {
         value = Typed::reported(&value.text);
     }
     let units = if name.ends_with("_human") { Units::Compose } else { kind.units() };
     Seen { value, meaning, units, name: name.into(), is_whole: false }
 }
 
-fn of_found(answer: &Answer, found: Found) -> Seen {
-    match found.name {
-        Some(name) => of_field(answer, found.value, &name),
-        None if answer.reply.is_some() => seen(answer, found.value, answer.origin.kind.meaning()),
-        None => of_field(answer, found.value, ""),
+/// Adds the meaning to the value that a JSON pointer has led to.
+fn pointer_value(answer: &Answer, target: Found) -> Seen {
+    match target.name {
+        Some(name) => field_value(answer, target.value, &name),
+        None if answer.reply.is_some() => {
+            unnamed_value(answer, target.value, answer.origin.kind.meaning())
+        }
+        None => field_value(answer, target.value, ""),
     }
 }
 
-fn at_pointer(answer: &Answer, pointer: &str) -> Selected {
+fn select_by_pointer(answer: &Answer, pointer: &str) -> Selected {
     let root = answer.reply.as_ref().map_or(&answer.value, |(whole, _)| whole);
-    let has_only_lines = matches!(answer.origin.kind, Kind::File(_) | Kind::Log)
-        || answer.origin.kind.is("INFO CLUSTER|INFO");
-    match field::at_pointer(root, pointer, answer.reply.is_some()) {
-        Ok(found) => Ok(vec![of_found(answer, found)]),
-        Err(_) if has_only_lines && !root.has_parts() => Err(Truth::unknown(
+    let dead_end = match field::at_pointer(root, pointer, answer.reply.is_some()) {
+        Ok(target) => return Ok(vec![pointer_value(answer, target)]),
+        Err(dead_end) => dead_end,
+    };
+
+    let kind = &answer.origin.kind;
+    let has_only_lines = matches!(kind, Kind::File(_) | Kind::Log) || kind.is("INFO CLUSTER|INFO");
+    if has_only_lines && !root.has_parts() {
+        return Err(Truth::unknown(
             "it is not one document of YAML or JSON; name the object instead, or the field \
              without a /",
-        )),
-        Err(_) if is_missing_key(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
-        Err(_) if answer.origin.kind.is("CONFIG|GET") => {
-            Err(Truth::vacuous("the command did not ask for it; write: the setting \"…\" of Redis"))
-        }
-        Err(dead_end) => Err(dead_end.presence(false)),
+        ));
     }
+    if is_missing_key(answer) {
+        return Err(Truth::vacuous(NOTHING_SEARCHED));
+    }
+    if kind.is("CONFIG|GET") {
+        return Err(Truth::vacuous(
+            "the command did not ask for it; write: the setting \"…\" of Redis",
+        ));
+    }
+    Err(dead_end.presence(false))
 }
 
+/// Whether the command has read a key that does not exist.
 pub(super) fn is_missing_key(answer: &Answer) -> bool {
     answer.is_of_unknown_key
-        || answer.text.is_empty() && answer.origin.kind.is("HGETALL HKEYS HVALS")
+        || (answer.text.is_empty() && answer.origin.kind.is("HGETALL HKEYS HVALS"))
 }
 
-/// A default of the API server has a value, but only what is written is present.
-fn in_document(
+/// Selects a field of an object of the manifests, or of a YAML or JSON file.
+fn select_in_document(
     answer: &Answer,
     document: &Object,
     name: &str,
     comparison: &Comparison,
 ) -> Selected {
-    let is_pointer = name.is_empty() || name.starts_with('/');
-    let pointer = if is_pointer { name.to_owned() } else { pointer::join("", name) };
+    let pointer = if is_pointer(name) { name.to_owned() } else { pointer::join("", name) };
     let dead_end = match field::at_pointer(&answer.value, &pointer, false) {
-        Ok(found)
-            if *comparison == Comparison::Present
-                && matches!(found.value.shape, Shape::Nothing) =>
-        {
-            return Err(presence_of_null(&pointer, answer.origin.kind.units()));
-        }
-        Ok(found) => {
-            return Ok(vec![with_unit_of_variable(of_found(answer, found), document, &pointer)]);
-        }
-        Err(_) if !is_pointer => {
-            return Err(Truth::unknown("write the whole JSON pointer, such as /spec/replicas"));
+        Ok(target) => {
+            let is_null = matches!(target.value.shape, Shape::Nothing);
+            if is_null && *comparison == Comparison::Present {
+                return Err(presence_of_null(&pointer, answer.origin.kind.units()));
+            }
+            let seen = pointer_value(answer, target);
+            return Ok(vec![with_unit_of_variable(seen, document, &pointer)]);
         }
         Err(dead_end) => dead_end,
     };
+    if !is_pointer(name) {
+        return Err(Truth::unknown("write the whole JSON pointer, such as /spec/replicas"));
+    }
+
     if matches!(answer.origin.kind, Kind::Object(_)) {
         if pointer.starts_with("/status") {
             return Err(Truth::unknown(
                 "the manifests have no status; check what the workload does",
             ));
         }
-        // The API server moves the `stringData` of a Secret to its `data`.
-        let stored = pointer.replacen("/stringData/", "/data/", 1);
-        if (*comparison != Comparison::Present || stored.starts_with("/data/"))
-            && let Ok(found) = field::at_pointer(&object::with_defaults(document), &stored, false)
-        {
-            return Ok(vec![of_found(answer, found)]);
+        if let Some(target) = find_in_stored_object(document, &pointer, comparison) {
+            return Ok(vec![pointer_value(answer, target)]);
         }
     }
-    if let ["", "services", service, field, ..] = pointer.split('/').collect::<Vec<_>>()[..]
-        && ["image", "build"]
-            .iter()
-            .any(|source| document.json["services"][service][source].is_string())
-        && document.json["services"][service][field].is_null()
-        && !compose::is_service_field(field)
-    {
+
+    // The field does not exist. That proves an absence only if the pointer is not mistyped.
+    if let Some(field) = unknown_compose_field(document, &pointer) {
         return Err(Truth::vacuous(format!(
             "no Compose service has a field {field}; correct the pointer"
         )));
     }
-    Err(match schema::has_field(document.api_version(), document.kind(), &pointer) {
-        Some(false) => Truth::unknown(format!(
+    let is_in_schema = schema::has_field(document.api_version(), document.kind(), &pointer);
+    if is_in_schema == Some(false) {
+        return Err(Truth::unknown(format!(
             "no {} has such a field; correct the pointer, and write a / within a name as ~1",
             document.kind()
-        )),
-        is_in_schema => dead_end.presence(is_in_schema.is_some()),
-    })
+        )));
+    }
+    Err(dead_end.presence(is_in_schema.is_some()))
 }
 
-/// A variable of a container has its name beside its value.
+/// Looks for a field in the object as the API server would store it. A default has a value to
+/// compare, but only a field that is written counts as present.
+fn find_in_stored_object(
+    document: &Object,
+    pointer: &str,
+    comparison: &Comparison,
+) -> Option<Found> {
+    // The API server moves the `stringData` of a Secret to its `data`.
+    let stored_pointer = pointer.replacen("/stringData/", "/data/", 1);
+    if *comparison == Comparison::Present && !stored_pointer.starts_with("/data/") {
+        return None;
+    }
+    field::at_pointer(&object::with_defaults(document), &stored_pointer, false).ok()
+}
+
+/// If the pointer leads into a Compose service through a field that Compose does not know, returns
+/// the name of that field.
+fn unknown_compose_field<'p>(document: &Object, pointer: &'p str) -> Option<&'p str> {
+    let segments: Vec<&str> = pointer.split('/').collect();
+    let ["", "services", service_name, field, ..] = segments[..] else {
+        return None;
+    };
+
+    let service = &document.json["services"][service_name];
+    let is_service = ["image", "build"].iter().any(|source| service[source].is_string());
+    let is_unknown = service[field].is_null() && !compose::is_service_field(field);
+    (is_service && is_unknown).then_some(field)
+}
+
+/// Gives the `value` of a container's environment variable the unit that its `name` implies.
 fn with_unit_of_variable(mut seen: Seen, document: &Object, pointer: &str) -> Seen {
-    if let Some(name) = pointer
-        .strip_suffix("/value")
-        .and_then(|variable| document.str_at(&format!("{variable}/name")))
+    if let Some(variable) = pointer.strip_suffix("/value")
+        && let Some(name) = document.str_at(&format!("{variable}/name"))
     {
         seen.meaning.unit = Meaning::of_field(name).unit;
     }
     seen
 }
 
-/// Compose declares a volume, a network or a variable by its name alone.
+/// Whether a field whose value is null counts as present. Compose declares a volume, a network or a
+/// variable by its name alone.
 fn presence_of_null(pointer: &str, units: Units) -> Truth {
-    match (units, pointer.rsplit('/').nth(1)) {
+    let parent_name = pointer.rsplit('/').nth(1);
+    match (units, parent_name) {
         (Units::Compose, Some("volumes" | "networks")) => Truth::Yes,
         (Units::Compose, Some("environment")) => {
             Truth::unknown("Compose takes its value from the shell; check the running service")
@@ -290,20 +357,23 @@ fn presence_of_null(pointer: &str, units: Units) -> Truth {
     }
 }
 
-fn named(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
+fn select_by_name(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
     let kind = &answer.origin.kind;
     if kind.setting().is_some_and(|setting| setting == name) {
-        return Ok(vec![whole(answer, comparison)]);
+        return Ok(vec![whole_value(answer, comparison)]);
     }
-    let opened = answer.value.opened();
-    let root = opened.as_ref().unwrap_or(&answer.value);
+
+    let embedded_json = answer.value.opened();
+    let root = embedded_json.as_ref().unwrap_or(&answer.value);
     let values = if root.has_parts() {
         field::named(root, name)
     } else {
-        in_lines(answer, name, comparison)
+        find_in_lines(answer, name, comparison)
     };
     match values {
-        Ok(values) => Ok(values.into_iter().map(|value| of_field(answer, value, name)).collect()),
+        Ok(values) => {
+            Ok(values.into_iter().map(|value| field_value(answer, value, name)).collect())
+        }
         Err(_) if is_missing_key(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
         Err(_) if kind.is("CONFIG|GET") => Err(Truth::unknown(format!(
             "the command did not ask for {name}; write: the setting \"{name}\" of Redis"
@@ -312,28 +382,42 @@ fn named(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
     }
 }
 
-fn in_lines(answer: &Answer, name: &str, comparison: &Comparison) -> Result<Vec<Typed>, Truth> {
+/// Finds the values of a field in an answer that consists of lines, such as that of `INFO`.
+fn find_in_lines(
+    answer: &Answer,
+    name: &str,
+    comparison: &Comparison,
+) -> Result<Vec<Typed>, Truth> {
     let text = &answer.value.text;
-    let is_amount = matches!(comparison, Comparison::Range(..))
-        || matches!(comparison, Comparison::Is(wanted) if wanted.is_number);
-    // `maxmemory_human` is rounded.
-    let exact =
-        name.strip_suffix("_human").filter(|_| is_amount).map(|name| lines::values(text, name));
-    let values =
-        exact.filter(|values| !values.is_empty()).unwrap_or_else(|| lines::values(text, name));
+    let values = most_exact_values(text, name, comparison);
     if !values.is_empty() {
         return Ok(values.into_iter().map(Typed::text).collect());
     }
     if !answer.origin.kind.is("INFO") {
         return Err(lines::presence(text, name));
     }
-    match lines::presence_in_info(text, name) {
-        Truth::No
-            if *comparison != Comparison::Present
-                && COUNTERS.iter().any(|counter| name.ends_with(counter)) =>
-        {
-            Ok(vec![Typed::text("0")])
-        }
-        presence => Err(presence),
+
+    let presence = lines::presence_in_info(text, name);
+    let is_counter = COUNTERS.iter().any(|counter| name.ends_with(counter));
+    if is_counter && presence == Truth::No && *comparison != Comparison::Present {
+        return Ok(vec![Typed::text("0")]);
     }
+    Err(presence)
+}
+
+/// Returns the values of the lines with this name. A field such as `maxmemory_human` is rounded, so
+/// a comparison of amounts prefers the exact field, `maxmemory`.
+fn most_exact_values<'t>(text: &'t str, name: &str, comparison: &Comparison) -> Vec<&'t str> {
+    let is_amount = match comparison {
+        Comparison::Range(..) => true,
+        Comparison::Is(wanted) => wanted.is_number,
+        _ => false,
+    };
+    if is_amount && let Some(exact_name) = name.strip_suffix("_human") {
+        let exact_values = lines::values(text, exact_name);
+        if !exact_values.is_empty() {
+            return exact_values;
+        }
+    }
+    lines::values(text, name)
 }

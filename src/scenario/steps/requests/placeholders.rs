@@ -1,4 +1,7 @@
-//! Puts the values that a scenario has kept in the place of `${name}` in a step.
+//! Replaces each `${name}` in a step with the value that an earlier step has kept under that name
+//! (`the answer is kept as "name"`).
+//!
+//! The value is escaped for the position where it lands, or refused if it would change a command.
 
 use crate::{
     plan::spec::Property,
@@ -8,9 +11,9 @@ use crate::{
     },
 };
 use cucumber::gherkin;
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::{collections::BTreeMap, fmt::Write as _, iter};
 
-/// By their names.
+/// The values that the scenario has kept so far, by name.
 #[derive(Default)]
 pub(super) struct KeptValues(BTreeMap<String, String>);
 
@@ -20,7 +23,8 @@ impl KeptValues {
     }
 }
 
-/// A name in capitals is left to shells and Compose files.
+/// Whether a value can be kept under this name. A name in capitals is left to shells and Compose
+/// files.
 fn is_name(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_lowercase())
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
@@ -36,7 +40,7 @@ pub(super) fn require_name(name: &str) -> Step {
     Ok(())
 }
 
-/// The step with the kept values; `None` if it has no placeholder.
+/// Returns the step with its placeholders replaced, or `None` if it has no placeholder.
 pub(in crate::scenario::steps) fn filled(
     world: &World,
     step: &gherkin::Step,
@@ -44,40 +48,48 @@ pub(in crate::scenario::steps) fn filled(
     let KeptValues(values) = world.state.get();
     let keeps_values = world.stage.case.scenario.steps.have(Property::KeepsAnswer);
     let filled = fill_step(step, values, keeps_values)?;
-    Ok(Some(filled).filter(|filled| filled != step))
+    Ok(if filled == *step { None } else { Some(filled) })
 }
 
 /// Fails if the step with this index uses a name that no earlier step keeps.
 pub(super) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
-    Property::KeepsAnswer.last_argument(&steps[index]).map_or(Ok(()), require_name)?;
+    let step = &steps[index];
+    if let Some(name) = Property::KeepsAnswer.last_argument(step) {
+        require_name(name)?;
+    }
 
-    let names = steps[..index].iter().filter_map(|step| Property::KeepsAnswer.last_argument(step));
-    let values = names.map(|name| (name.to_owned(), "1".to_owned())).collect();
-    let keeps_values = steps.iter().any(|step| Property::KeepsAnswer.is_of(step));
-    fill_step(&steps[index], &values, keeps_values).map(drop)
+    // The real values are not known yet, so the step is filled with dummies.
+    let kept_names =
+        steps[..index].iter().filter_map(|earlier| Property::KeepsAnswer.last_argument(earlier));
+    let dummy_values = kept_names.map(|name| (name.to_owned(), "1".to_owned())).collect();
+    let keeps_values = steps.iter().any(|other| Property::KeepsAnswer.is_of(other));
+    fill_step(step, &dummy_values, keeps_values)?;
+    Ok(())
 }
 
+/// Replaces the placeholders in the step's text, doc string and table. `keeps_values` says whether
+/// any step of the scenario keeps a value.
 fn fill_step(
     step: &gherkin::Step,
     values: &BTreeMap<String, String>,
     keeps_values: bool,
 ) -> Step<gherkin::Step> {
     let mut filled = step.clone();
-    let texts = [Some(&step.value), step.docstring.as_ref()].into_iter().flatten();
     let cells = step.table.iter().flat_map(|table| table.rows.iter().flatten());
-    if !texts.chain(cells).any(|text| text.contains("${")) {
+    let mut texts = iter::once(&step.value).chain(&step.docstring).chain(cells);
+    if !texts.any(|text| text.contains("${")) {
         return Ok(filled);
     }
 
     // In a scenario that keeps nothing, `${name}` is an ordinary text. The end of a range cannot be
-    // one.
+    // a text, so there it is always a placeholder.
     let is_range = Check::of_step(&step.value)
         .is_some_and(|check| matches!(check.comparison, Comparison::Range(..)));
     if !keeps_values && !is_range {
         return Ok(filled);
     }
 
-    filled.value = fill(&step.value, values, Position::of_text(step))?;
+    filled.value = fill(&step.value, values, Position::for_step_text(step))?;
     if let Some(text) = &mut filled.docstring {
         let position =
             if Property::RunsDocString.is_of(step) { Position::Command } else { Position::Data };
@@ -95,9 +107,10 @@ fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> St
     for piece in pieces {
         match piece.split_once('}').filter(|(name, _)| is_name(name)) {
             Some((name, rest)) if values.contains_key(name) => {
-                filled.extend([position.written(name, &values[name])?.as_str(), rest]);
+                filled.push_str(&position.escape(name, &values[name])?);
+                filled.push_str(rest);
             }
-            // A shell has variables of its own.
+            // In a command, an unknown name may be a variable of the shell.
             Some((name, _)) if position != Position::Command => {
                 return Err(Failure::broken(format!(
                     "no earlier step keeps ${{{name}}}; write: the answer is kept as \"{name}\""
@@ -109,13 +122,14 @@ fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> St
     Ok(filled)
 }
 
-/// Where a value goes.
+/// The kind of text into which a value is inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
     /// A body or a header.
     Data,
     /// A quoted text of a check.
     Check,
+    /// The path of an HTTP request.
     Path,
     RedisCommand,
     /// Any other step. It may be for a shell, which must not run an answer as code.
@@ -123,7 +137,7 @@ enum Position {
 }
 
 impl Position {
-    fn of_text(step: &gherkin::Step) -> Self {
+    fn for_step_text(step: &gherkin::Step) -> Self {
         if Property::SendsHttpRequest.is_of(step) {
             Self::Path
         } else if Property::SendsRedisCommand.is_of(step) {
@@ -135,8 +149,9 @@ impl Position {
         }
     }
 
-    fn written(self, name: &str, value: &str) -> Step<String> {
-        let wrong = match self {
+    /// Returns the value as it must be written here. Fails if it would change a command.
+    fn escape(self, name: &str, value: &str) -> Step<String> {
+        let forbidden_letter = match self {
             Self::Data => None,
             Self::Check => return Ok(value.replace('"', "\\\"")),
             Self::Path => return Ok(percent_encoded(value)),
@@ -147,7 +162,7 @@ impl Position {
                 .chars()
                 .find(|letter| !letter.is_alphanumeric() && !"_-.,:/@+=%".contains(*letter)),
         };
-        match wrong {
+        match forbidden_letter {
             Some(letter) => Err(Failure::broken(format!(
                 "${{{name}}} contains {letter:?}, which would change the command; keep a smaller \
                  part"
@@ -157,7 +172,8 @@ impl Position {
     }
 }
 
-/// Only what no URL can have is encoded, so that the value may be a whole path with its query.
+/// Encodes only the bytes that no URL can contain, so that the value may be a whole path with its
+/// query.
 fn percent_encoded(value: &str) -> String {
     let mut encoded = String::new();
     for byte in value.bytes() {

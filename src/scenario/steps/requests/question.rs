@@ -1,5 +1,8 @@
-//! Finds whether a request and its check ask a server for its version or for a limit of the kernel.
-//! The wording of the step does not count.
+//! Finds out whether a request and its check ask a server for its version or for a limit of the
+//! kernel. The wording of the step does not count.
+//!
+//! A stand-in for the image may answer such questions differently from production. `stand_in.rs`
+//! uses the result to qualify the verdict.
 
 use super::answer::Kind;
 use crate::{
@@ -8,36 +11,46 @@ use crate::{
     scenario::steps::words::{Check, Comparison, Part},
 };
 
-/// The names of what the kernel decides, in settings, in `INFO` and in the log.
-const OF_KERNEL: [&str; 4] = ["maxclients", "overcommit_memory", "somaxconn", "tcp backlog"];
-/// The fields of `INFO` that say which server it is. Images and Lua have variables of these names.
-const OF_VERSION: [&str; 4] =
+/// The limits that the kernel decides, as they are named in settings, in `INFO` and in the log.
+const KERNEL_LIMITS: [&str; 4] = ["maxclients", "overcommit_memory", "somaxconn", "tcp backlog"];
+/// The programs that print limits of the kernel.
+const KERNEL_TOOLS: [&str; 3] = ["prlimit", "sysctl", "ulimit"];
+/// The fields of `INFO` that identify the server. Images and Lua have variables of these names.
+const VERSION_FIELDS: [&str; 4] =
     ["redis_version", "redis_version_num", "server_name", "valkey_version"];
+/// Major, minor and patch.
+const NUMBERS_IN_FULL_VERSION: usize = 3;
 
+/// A request together with the check of its answer.
 pub(super) struct Question<'q> {
     request: &'q Kind,
     check: Option<&'q Check>,
-    /// Those of a script.
+    /// The commands that the request runs, if it is a shell script.
     commands: Vec<Command>,
 }
 
-/// What is asked of a version.
+/// How exactly a scenario asks for the version of the server.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Version {
-    /// How many of its numbers are compared: 2 for `7.4`.
+    /// How many numbers of the version are compared: 2 for `7.4`.
     pub(super) numbers: usize,
-    /// Any later version fits too.
+    /// Whether any later version fits too.
     pub(super) is_minimum: bool,
 }
 
 impl Version {
-    /// The most numbers of a version in a text or a regular expression. Four are an address.
+    /// Returns how many numbers the longest version in a text or a regular expression has. Four
+    /// numbers are an IP address, and do not count.
     pub(super) fn numbers_in(text: &str) -> usize {
-        let runs =
-            text.split(|letter: char| !letter.is_ascii_digit() && !r".\[-](|)".contains(letter));
-        let counts =
-            runs.map(|run| run.split('.').filter(|part| part.contains(char::is_numeric)).count());
-        counts.filter(|count| *count < 4).max().unwrap_or_default()
+        let ends_version = |letter: char| !letter.is_ascii_digit() && !r".\[-](|)".contains(letter);
+        let mut longest = 0;
+        for candidate in text.split(ends_version) {
+            let count = candidate.split('.').filter(|part| part.contains(char::is_numeric)).count();
+            if count <= NUMBERS_IN_FULL_VERSION {
+                longest = longest.max(count);
+            }
+        }
+        longest
     }
 }
 
@@ -53,56 +66,71 @@ impl<'q> Question<'q> {
     }
 
     pub(super) fn is_about_kernel(&self) -> bool {
-        let reads_file = matches!(self.request, Kind::Script(script) if script.contains("/proc/") || script.contains("/sys/"));
-        let runs_tool = self
-            .commands
-            .iter()
-            .any(|command| ["prlimit", "sysctl", "ulimit"].contains(&command.program()));
-        reads_file || runs_tool || self.selects(&OF_KERNEL)
+        let reads_kernel_file = match self.request {
+            Kind::Script(script) => script.contains("/proc/") || script.contains("/sys/"),
+            _ => false,
+        };
+        let runs_kernel_tool =
+            self.commands.iter().any(|command| KERNEL_TOOLS.contains(&command.program()));
+        reads_kernel_file || runs_kernel_tool || self.selects(&KERNEL_LIMITS)
     }
 
-    /// `None` if the result does not depend on the version in this answer.
+    /// Returns how exactly the version is compared, or `None` if the result does not depend on the
+    /// version in this answer.
     pub(super) fn version(&self, answer: &str) -> Option<Version> {
-        let compared =
-            self.compared().into_iter().map(Version::numbers_in).max().unwrap_or_default();
-        let is_greeting =
-            self.request.is("HELLO") || matches!(self.request, Kind::Log) && compared > 0;
-        let is_named = self.selects(&OF_VERSION) || is_greeting && self.selects(&["version"]);
-        let is_searched = compared > 1
-            && self.field().is_none()
-            && self.is_about_server()
-            && has_words(answer, "redis_version");
-        if !is_named && !is_searched && !self.commands.iter().any(prints_version) {
+        let numbers_in_check =
+            self.compared_texts().into_iter().map(Version::numbers_in).max().unwrap_or_default();
+        if !self.reads_version(answer, numbers_in_check) {
             return None;
         }
-        if self.commands.iter().any(may_compute) {
-            return Some(Version { numbers: 3, is_minimum: false });
+        if self.commands.iter().any(may_process_version) {
+            return Some(Version { numbers: NUMBERS_IN_FULL_VERSION, is_minimum: false });
         }
+
         // A single number in a script is an option or a file descriptor.
-        let in_request =
-            Some(Version::numbers_in(&self.arguments())).filter(|numbers| *numbers > 1);
-        let is_minimum = in_request.is_none()
-            && self
-                .check
-                .is_some_and(|check| matches!(check.comparison, Comparison::Range(_, None)));
-        Some(Version { numbers: compared.max(in_request.unwrap_or_default()), is_minimum })
+        let numbers_in_request = Version::numbers_in(&self.request_text());
+        if numbers_in_request > 1 {
+            let numbers = numbers_in_check.max(numbers_in_request);
+            return Some(Version { numbers, is_minimum: false });
+        }
+
+        let is_minimum =
+            self.check.is_some_and(|check| matches!(check.comparison, Comparison::Range(_, None)));
+        Some(Version { numbers: numbers_in_check, is_minimum })
     }
 
-    /// Any other command is about keys, which may have any name and any value.
+    /// Whether the version is selected by name, searched for in the whole answer, or printed by a
+    /// program.
+    fn reads_version(&self, answer: &str, numbers_in_check: usize) -> bool {
+        // `HELLO` and the log call it just `version`.
+        let is_greeting =
+            self.request.is("HELLO") || (matches!(self.request, Kind::Log) && numbers_in_check > 0);
+        let is_named = self.selects(&VERSION_FIELDS) || (is_greeting && self.selects(&["version"]));
+
+        let searches_whole_answer = numbers_in_check > 1 && self.checked_field().is_none();
+        let is_searched =
+            searches_whole_answer && self.is_about_server() && has_words(answer, "redis_version");
+        is_named || is_searched || self.commands.iter().any(prints_version)
+    }
+
+    /// Whether the request may ask about the server itself. Any other Redis command is about keys,
+    /// which may have any name and any value.
     fn is_about_server(&self) -> bool {
         self.request.command().is_none_or(|command| command.is("CONFIG EVAL EVAL_RO HELLO INFO"))
     }
 
-    /// Whether the request or the check picks one of these from what the server says of itself.
+    /// Whether the request or the check picks one of these names from the server's own report.
     pub(super) fn selects(&self, names: &[&str]) -> bool {
-        let picked = self.field().unwrap_or_else(|| self.compared().join(" "));
-        self.is_about_server()
-            && names
-                .iter()
-                .any(|name| has_words(&picked, name) || has_words(&self.arguments(), name))
+        if !self.is_about_server() {
+            return false;
+        }
+        let check_text = self.checked_field().unwrap_or_else(|| self.compared_texts().join(" "));
+        let request_text = self.request_text();
+        names.iter().any(|name| has_words(&check_text, name) || has_words(&request_text, name))
     }
 
-    fn arguments(&self) -> String {
+    /// Returns the Redis command, the script or the name of the setting.
+    fn request_text(&self) -> String {
         match self.request {
             Kind::Command(command) => command.to_string(),
             Kind::Script(text) | Kind::Setting(text) => text.clone(),
@@ -110,30 +138,38 @@ impl<'q> Question<'q> {
         }
     }
 
-    fn field(&self) -> Option<String> {
-        if let Part::Field(name) = self.check?.looks_at() { Some(name) } else { None }
+    fn checked_field(&self) -> Option<String> {
+        match self.check?.looks_at() {
+            Part::Field(name) => Some(name),
+            _ => None,
+        }
     }
 
-    fn compared(&self) -> Vec<&'q str> {
-        match self.check.map(|check| &check.comparison) {
-            Some(
-                Comparison::Is(value) | Comparison::IsNot(value) | Comparison::HasAt(value, _),
-            ) => vec![value.text.as_str()],
-            Some(
-                Comparison::Contains(text) | Comparison::Lacks(text) | Comparison::Matches(text),
-            ) => vec![text.as_str()],
-            Some(Comparison::Range(least, most)) => {
-                least.iter().chain(most).map(|value| value.text.as_str()).collect()
+    /// Returns the values with which the check compares the answer.
+    fn compared_texts(&self) -> Vec<&'q str> {
+        let Some(check) = self.check else {
+            return Vec::new();
+        };
+        match &check.comparison {
+            Comparison::Is(value) | Comparison::IsNot(value) | Comparison::HasAt(value, _) => {
+                vec![value.text.as_str()]
+            }
+            Comparison::Contains(text) | Comparison::Lacks(text) | Comparison::Matches(text) => {
+                vec![text.as_str()]
+            }
+            Comparison::Range(low, high) => {
+                low.iter().chain(high).map(|value| value.text.as_str()).collect()
             }
             _ => Vec::new(),
         }
     }
 }
 
-/// Whether it may take any number of a version, or compare it.
-fn may_compute(command: &Command) -> bool {
-    ["[", "[[", "expr", "test"].contains(&command.program())
-        || ["-d.", "-F.", "."].iter().any(|word| command.has_argument(word))
+/// Whether a shell command may compare a version, or cut any of its numbers out of it.
+fn may_process_version(command: &Command) -> bool {
+    let compares = ["[", "[[", "expr", "test"].contains(&command.program());
+    let splits_at_dots = ["-d.", "-F.", "."].iter().any(|word| command.has_argument(word));
+    compares || splits_at_dots
 }
 
 fn prints_version(command: &Command) -> bool {

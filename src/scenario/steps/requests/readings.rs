@@ -1,7 +1,8 @@
-//! Requests that change nothing: a setting, a log, an object of the manifests, a file.
+//! Reads the subject of a check that needs no earlier request: a setting, a log, an object of the
+//! manifests or a file. Reading changes nothing, and yields the same kind of answers as a request.
 
 use super::{
-    addressee::receivers,
+    addressee::{Receivers, receivers},
     answer::{Answer, Kind, Origin, Status},
     object::{doubt_about_name, written},
     spelling,
@@ -26,83 +27,114 @@ use crate::{
 use serde_json::{Value, json};
 use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
 
-/// What Redis logs at each start.
+/// A part of the line that Redis logs at each start.
 const BANNER: &str = " is starting oO0Oo";
 
-/// Unless the check is about existence, an object or a file that does not exist is taken for a
-/// mistyped name.
+/// Reads the subject of a check. Unless the check is about existence, an object or a file that does
+/// not exist is taken for a mistyped name.
 pub(super) async fn read(
     world: &mut World,
     reading: &Reading,
     check: &Check,
-    patience: Duration,
+    timeout: Duration,
 ) -> Step<Vec<Answer>> {
     let may_be_absent = check.is_about_existence();
-    let is_denial = check.comparison.denied().is_some();
-    let (setting, to) = match reading {
-        Reading::Object(name) => {
-            return object(world, name, may_be_absent).map(|answer| vec![answer]);
-        }
-        Reading::Container => return Ok(vec![of_object(&world.stage.redis_object()?)]),
-        Reading::File(name) => {
-            return file(world, name, may_be_absent).await.map(|answer| vec![answer]);
-        }
+    // A check that denies a text must also see the logs of earlier runs.
+    let needs_earlier_logs = check.comparison.denied().is_some();
+
+    match reading {
+        Reading::Object(name) => Ok(vec![read_object(world, name, may_be_absent)?]),
+        Reading::Container => Ok(vec![of_object(&world.stage.redis_object()?)]),
+        Reading::File(name) => Ok(vec![read_file(world, name, may_be_absent).await?]),
         Reading::Log(Addressee::Workload(name)) => {
-            return log_of_workload(world, name, is_denial).await.map(|answer| vec![answer]);
+            Ok(vec![read_workload_log(world, name, needs_earlier_logs).await?])
         }
-        Reading::Log(to) => (None, to),
-        Reading::Setting(name, to) => (Some(name.to_lowercase()), to),
-    };
-    let (found, mut answers) = (receivers(world, to, patience).await?, Vec::new());
-    for instance in &found.all {
-        let Some(name) = &setting else {
-            let runs = if is_denial { runs_of(world, instance).await? } else { Vec::new() };
-            answers.push(with_earlier(log_of_redis(world, instance, runs.len()).await?, &runs));
-            continue;
+        Reading::Log(to) => read_redis_logs(world, to, needs_earlier_logs, timeout).await,
+        Reading::Setting(name, to) => read_setting(world, &name.to_lowercase(), to, timeout).await,
+    }
+}
+
+/// Reads a setting from each Redis that the addressee stands for.
+async fn read_setting(
+    world: &mut World,
+    name: &str,
+    to: &Addressee,
+    timeout: Duration,
+) -> Step<Vec<Answer>> {
+    let Receivers { all: instances, missing } = receivers(world, to, timeout).await?;
+
+    let mut answers = Vec::new();
+    for instance in &instances {
+        let origin = Origin {
+            title: format!("{name}{}", instance.among(&instances)),
+            place: Some(instance.place_of_setting(name)),
+            kind: Kind::Setting(name.to_owned()),
         };
-        let (title, place) = (
-            format!("{name}{}", instance.among(&found.all)),
-            Some(instance.place_of_setting(name)),
-        );
-        let origin = Origin { title, place, kind: Kind::Setting(name.clone()) };
-        answers.push(if instance.answers {
+        let answer = if instance.answers {
             let value = world.setting_of(instance, name).await?;
             world.evidence().secrets_of(&json!({ name: value }));
             origin.setting(value.as_deref())
         } else {
             origin.answer(Status::NoAnswer, &format!("{} does not answer", instance.name))
-        });
+        };
+        answers.push(answer);
     }
-    let request = Origin { title: "the request".into(), place: None, kind: Kind::Other };
-    answers.extend(found.missing.map(|who| request.answer(Status::NotSent, &who)));
+    answers.extend(missing.as_deref().map(answer_for_missing_receivers));
     Ok(answers)
 }
 
-fn missing(title: String, place: Option<Place>, doubt: Option<String>) -> Answer {
+/// Reads the log of each Redis that the addressee stands for.
+async fn read_redis_logs(
+    world: &mut World,
+    to: &Addressee,
+    needs_earlier_logs: bool,
+    timeout: Duration,
+) -> Step<Vec<Answer>> {
+    let Receivers { all: instances, missing } = receivers(world, to, timeout).await?;
+
+    let mut answers = Vec::new();
+    for instance in &instances {
+        let runs =
+            if needs_earlier_logs { followed_logs(world, instance).await? } else { Vec::new() };
+        let current_log = read_redis_log(world, instance, runs.len()).await?;
+        answers.push(prepend_earlier_runs(current_log, &runs));
+    }
+    answers.extend(missing.as_deref().map(answer_for_missing_receivers));
+    Ok(answers)
+}
+
+fn answer_for_missing_receivers(description: &str) -> Answer {
+    let origin = Origin { title: "the request".into(), place: None, kind: Kind::Other };
+    origin.answer(Status::NotSent, description)
+}
+
+/// Returns the answer for an object or a file that does not exist. `doubt` says why its name may be
+/// mistyped.
+fn answer_for_absence(title: String, place: Option<Place>, doubt: Option<String>) -> Answer {
     Origin { title, place, kind: Kind::Missing(doubt) }.typed(Typed::of_json(&Value::Null))
 }
 
-fn object(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
+fn read_object(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
     let set = world.stage.written()?;
-    // Under a mutant, the name is not mistyped.
-    if (may_be_absent || world.mutated() && world.stage.case.mutant.is_some())
-        && !set.objects.iter().any(|object| object.is_called(name))
-    {
+
+    let exists = set.objects.iter().any(|object| object.is_called(name));
+    if !exists && may_be_absent {
         // A missing object has no line, so a violation points at the Redis container.
-        let absent = missing(
-            format!("object {name}"),
-            world.stage.place_of_field(""),
-            doubt_about_name(&set, name),
-        );
-        return if may_be_absent {
-            Ok(absent)
-        } else {
-            Err(Failure::violated(format!("the manifests have no object {name}")))
-        };
+        let place = world.stage.place_of_field("");
+        let doubt = doubt_about_name(&set, name);
+        return Ok(answer_for_absence(format!("object {name}"), place, doubt));
     }
-    names::only("object", name, &set.objects.iter().collect::<Vec<_>>()).map(of_object)
+    // Under a mutant, the name is not mistyped.
+    let is_under_mutant = world.mutated() && world.stage.case.mutant.is_some();
+    if !exists && is_under_mutant {
+        return Err(Failure::violated(format!("the manifests have no object {name}")));
+    }
+
+    let objects: Vec<&Object> = set.objects.iter().collect();
+    names::only("object", name, &objects).map(of_object)
 }
 
+/// Returns an object of the manifests as an answer.
 pub(super) fn of_object(object: &Object) -> Answer {
     let origin = Origin {
         title: object.key().to_string(),
@@ -112,21 +144,17 @@ pub(super) fn of_object(object: &Object) -> Answer {
     origin.typed(written(object))
 }
 
-/// A file below the repository's root. One of YAML or JSON has fields with lines.
-async fn file(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
+/// Reads a file below the repository's root.
+async fn read_file(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
     let path = world.stage.case.subject.config.root().join(name);
     if !world.stage.trust().admits_path(&path) {
         return Err(Failure::skipped(world.stage.trust().refuse_path(&path)));
     }
-    let text = match tokio::fs::read(&path).await.map(decode) {
-        Ok(Ok(text)) => text,
-        Ok(Err(line)) => {
-            return Err(Failure::broken(format!(
-                "{name}:{line} is no text; save the file as UTF-8"
-            )));
-        }
+
+    let bytes = match tokio::fs::read(&path).await {
+        Ok(bytes) => bytes,
         Err(error) if error.kind() == ErrorKind::NotFound && may_be_absent => {
-            return Ok(missing(format!("file {name}"), None, doubt_about_file(&path)));
+            return Ok(answer_for_absence(format!("file {name}"), None, doubt_about_file(&path)));
         }
         Err(error) => {
             return Err(Failure::broken(format!(
@@ -135,151 +163,184 @@ async fn file(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
             )));
         }
     };
+    let text = decode(bytes).map_err(|line| {
+        Failure::broken(format!("{name}:{line} is no text; save the file as UTF-8"))
+    })?;
+
     world.evidence().redactor().learn_from_output(text.as_bytes());
-    let (title, place) = (format!("the file {name}"), Place::of_file(name));
-    Ok(match only_document(&text, &place.file).filter(|object| object.json.is_object()) {
-        Some(object) => {
-            let value = Typed { text, ..Typed::of_json(&object.json) };
-            Origin {
-                title,
-                place: Some(object.place.clone()),
-                kind: Kind::File(Some(Arc::new(object))),
-            }
-            .typed(value)
-        }
-        None => Origin { title, place: Some(place), kind: Kind::File(None) }
-            .answer(Status::Result, &text),
-    })
+    Ok(answer_for_file(name, text))
 }
 
-/// Whether the first part of the path that is missing has a neighbour with nearly its name.
+/// If the file is one YAML or JSON object, the answer has fields whose lines are known. Otherwise
+/// it is a text.
+fn answer_for_file(name: &str, text: String) -> Answer {
+    let title = format!("the file {name}");
+    let place = Place::of_file(name);
+    let document = only_document(&text, &place.file).filter(|object| object.json.is_object());
+    let Some(object) = document else {
+        let origin = Origin { title, place: Some(place), kind: Kind::File(None) };
+        return origin.answer(Status::Result, &text);
+    };
+
+    let value = Typed { text, ..Typed::of_json(&object.json) };
+    let origin = Origin {
+        title,
+        place: Some(object.place.clone()),
+        kind: Kind::File(Some(Arc::new(object))),
+    };
+    origin.typed(value)
+}
+
+/// Returns a reason to think that the path is mistyped: its first missing part has a neighbour with
+/// nearly the same name.
 fn doubt_about_file(path: &Path) -> Option<String> {
     let first_missing = path.ancestors().take_while(|part| !part.exists()).last()?;
     let is_folder = first_missing != path;
-    let entries = first_missing
-        .parent()?
-        .read_dir()
-        .ok()?
-        .flatten()
-        .filter(|entry| entry.path().is_dir() == is_folder);
-    let names: Vec<String> =
-        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
-    spelling::doubt(first_missing.file_name()?.to_str()?, names.iter().map(String::as_str))
+
+    let mut neighbours = Vec::new();
+    for entry in first_missing.parent()?.read_dir().ok()?.flatten() {
+        if entry.path().is_dir() == is_folder {
+            neighbours.push(entry.file_name().to_string_lossy().into_owned());
+        }
+    }
+    spelling::doubt(first_missing.file_name()?.to_str()?, neighbours.iter().map(String::as_str))
 }
 
-/// The followed logs of its pod, and of the pods of its workload that were replaced under another
-/// name.
-async fn runs_of(world: &mut World, instance: &Instance) -> Step<Vec<Log>> {
+/// Returns the logs that were followed during the scenario: those of the instance's pod, and those
+/// of the pods of its workload that were replaced under another name.
+async fn followed_logs(world: &mut World, instance: &Instance) -> Step<Vec<Log>> {
     let workload = &instance.server.id.workload;
-    let mut others = pods_of(world.stage.target().await?.as_ref(), workload).await?;
-    others.retain(|pod| pod["metadata"]["name"] != instance.container.pod && !is_terminating(pod));
+    let target = world.stage.target().await?;
+    let mut other_pods = pods_of(target.as_ref(), workload).await?;
+    other_pods
+        .retain(|pod| pod["metadata"]["name"] != instance.container.pod && !is_terminating(pod));
+
     Ok(earlier_logs::of(world, workload, |run| {
-        run.container == instance.container.container
-            && others.iter().all(|pod| pod["metadata"]["name"] != run.pod)
+        let is_of_other_pod = other_pods.iter().any(|pod| pod["metadata"]["name"] == run.pod);
+        run.container == instance.container.container && !is_of_other_pod
     }))
 }
 
-/// Puts the runs that the present log lacks before it.
-fn with_earlier(present: Answer, runs: &[Log]) -> Answer {
-    let mut texts: Vec<_> = runs.iter().map(|run| String::from_utf8_lossy(&run.bytes)).collect();
-    texts.retain(|text| !present.text.contains(text.trim()));
-    let cut = runs.iter().find_map(|run| run.cut.as_ref());
-    let gap = cut.map(|why| {
+/// Prepends the logs of the runs that the current log does not contain.
+fn prepend_earlier_runs(current: Answer, runs: &[Log]) -> Answer {
+    let mut earlier_texts: Vec<_> =
+        runs.iter().map(|run| String::from_utf8_lossy(&run.bytes)).collect();
+    earlier_texts.retain(|text| !current.text.contains(text.trim()));
+    let text = earlier_texts.concat() + &current.text;
+
+    let reason_for_cut = runs.iter().find_map(|run| run.cut.as_ref());
+    let gap = reason_for_cut.map(|why| {
         format!("a part of the log is missing: {why}; check the log in an earlier step")
     });
-    Answer {
-        gap: present.gap.or(gap),
-        ..present.origin.answer(Status::Result, &(texts.concat() + &present.text))
-    }
+    Answer { gap: current.gap.or(gap), ..current.origin.answer(Status::Result, &text) }
 }
 
-/// Its output, and its `logfile` if it has one. The file must cover so many `runs`.
-async fn log_of_redis(world: &mut World, instance: &Instance, runs: usize) -> Step<Answer> {
+/// Reads the output of one Redis, and its `logfile` if it has one. The answer has a gap if that
+/// file covers fewer starts than `run_count`.
+async fn read_redis_log(world: &mut World, instance: &Instance, run_count: usize) -> Step<Answer> {
     let origin = Origin {
         title: format!("the log of {}", instance.name),
         place: Some(instance.server.id.place.clone()),
         kind: Kind::Log,
     };
     let target = world.stage.target().await?;
-    let output = log(target.as_ref(), &instance.container).await?;
-    let file = setting_or_written(world, instance, "logfile").await?;
-    let is_output = file.is_empty() || file.starts_with("/dev/std") || file.contains("/fd/");
-    if is_output {
+    let output = container_log(target.as_ref(), &instance.container).await?;
+
+    let file = live_or_written_setting(world, instance, "logfile").await?;
+    let logs_to_output = file.is_empty() || file.starts_with("/dev/std") || file.contains("/fd/");
+    if logs_to_output {
         return Ok(origin.answer(Status::Result, &output));
     }
-    let path = Path::new(&setting_or_written(world, instance, "dir").await?)
-        .join(&file)
-        .display()
-        .to_string();
-    let read = if instance.answers {
-        Some(target.exec(&instance.container, &["cat", &path], b"").await?)
-    } else {
-        None
+
+    let directory = live_or_written_setting(world, instance, "dir").await?;
+    let path = Path::new(&directory).join(&file).display().to_string();
+    let Some(content) = read_log_file(target.as_ref(), instance, &path).await? else {
+        let gap =
+            format!("Redis logs to {file}, which is empty or cannot be read; set `logfile \"\"`");
+        return Ok(Answer { gap: Some(gap), ..origin.answer(Status::Result, &output) });
     };
-    Ok(match read.filter(|read| read.code == 0 && !read.stdout.is_empty()) {
-        Some(read) => {
-            let text = output + &String::from_utf8_lossy(&read.stdout);
-            let is_partial = runs > text.matches(BANNER).count().max(1);
-            let gap = is_partial.then(|| {
-                format!(
-                    "{file} did not outlive the restart; check the log before it, or set `logfile \
-                     \"\"`"
-                )
-            });
-            Answer { gap, ..origin.answer(Status::Result, &text) }
-        }
-        None => {
-            let gap = format!(
-                "Redis logs to {file}, which is empty or cannot be read; set `logfile \"\"`"
-            );
-            Answer { gap: Some(gap), ..origin.answer(Status::Result, &output) }
-        }
-    })
-}
 
-/// A log can also be read while Redis does not answer, so the manifests stand in for `CONFIG GET`.
-async fn setting_or_written(world: &mut World, instance: &Instance, name: &str) -> Step<String> {
-    if instance.answers
-        && let traffic::Answer::Value(reply) =
-            world.reply(&instance.endpoint, &["CONFIG", "GET", name]).await?.answer
-        && let Some(value) = reply.to_json()[1].as_str()
-    {
-        return Ok(value.to_owned());
+    let text = output + &content;
+    let mut answer = origin.answer(Status::Result, &text);
+    let logged_starts = text.matches(BANNER).count().max(1);
+    if run_count > logged_starts {
+        answer.gap = Some(format!(
+            "{file} did not outlive the restart; check the log before it, or set `logfile \"\"`"
+        ));
     }
-    Ok(instance
-        .server
-        .config
-        .setting(name)
-        .map(|setting| setting.values.concat())
-        .unwrap_or_default())
+    Ok(answer)
 }
 
-/// The logs of all its pods as one, because a request may have reached any of them.
-async fn log_of_workload(world: &mut World, name: &str, is_denial: bool) -> Step<Answer> {
+/// Returns `None` if Redis does not answer, or if the file is empty or cannot be read.
+async fn read_log_file(
+    target: &dyn Target,
+    instance: &Instance,
+    path: &str,
+) -> Step<Option<String>> {
+    if !instance.answers {
+        return Ok(None);
+    }
+    let output = target.exec(&instance.container, &["cat", path], b"").await?;
+    if output.code != 0 || output.stdout.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(String::from_utf8_lossy(&output.stdout).into_owned()))
+}
+
+/// Returns the value of a setting. A log can also be read while Redis does not answer, so the
+/// manifests stand in for `CONFIG GET`.
+async fn live_or_written_setting(
+    world: &mut World,
+    instance: &Instance,
+    name: &str,
+) -> Step<String> {
+    if instance.answers {
+        let reply = world.reply(&instance.endpoint, &["CONFIG", "GET", name]).await?;
+        if let traffic::Answer::Value(name_and_value) = reply.answer
+            && let Some(value) = name_and_value.to_json()[1].as_str()
+        {
+            return Ok(value.to_owned());
+        }
+    }
+
+    let setting = instance.server.config.setting(name);
+    Ok(setting.map(|setting| setting.values.concat()).unwrap_or_default())
+}
+
+/// Reads the logs of all pods of a workload as one text, because a request may have reached any of
+/// them.
+async fn read_workload_log(
+    world: &mut World,
+    name: &str,
+    needs_earlier_logs: bool,
+) -> Step<Answer> {
     let set = world.stage.set()?;
     let (workload, container) = names::workload(&set, name)?;
     let pods = Box::pin(workloads::running_or_completed(world, &workload)).await?;
-    let (target, mut text) = (world.stage.target().await?, String::new());
+
+    let target = world.stage.target().await?;
+    let mut text = String::new();
     for pod in &pods {
-        text += &log(target.as_ref(), &container_in(pod, container)).await?;
+        text += &container_log(target.as_ref(), &container_in(pod, container)).await?;
     }
+
     let origin = Origin {
         title: format!("the log of {}", workload.object.key()),
         place: Some(workload.object.place.clone()),
         kind: Kind::Log,
     };
     let runs = earlier_logs::of(world, &workload.object.key(), |run| {
-        is_denial && run.container == container
+        needs_earlier_logs && run.container == container
     });
-    Ok(with_earlier(origin.answer(Status::Result, &text), &runs))
+    Ok(prepend_earlier_runs(origin.answer(Status::Result, &text), &runs))
 }
 
-/// With the log of the run before the last restart, if there is one.
-async fn log(target: &dyn Target, container: &ContainerRef) -> Step<String> {
+/// Returns the log of a container, preceded by its log from before the last restart, if any.
+async fn container_log(target: &dyn Target, container: &ContainerRef) -> Step<String> {
     let previous = match target.logs(container, true).await {
         Err(TargetError::Missing(_)) => Vec::new(),
-        read => read?,
+        result => result?,
     };
-    Ok(String::from_utf8_lossy(&[previous, target.logs(container, false).await?].concat())
-        .into_owned())
+    let current = target.logs(container, false).await?;
+    Ok(String::from_utf8_lossy(&[previous, current].concat()).into_owned())
 }

@@ -1,5 +1,9 @@
-//! Sends a Redis command: finds who gets it, on which connection, and what its reply or its error
-//! is.
+//! Sends a Redis command: finds its receivers, chooses the connection, and turns the reply or the
+//! error into an answer.
+//!
+//! A step's [`RedisRequest`] becomes one [`RedisCall`] for each receiver and key. A call normally
+//! opens a new connection. `WAIT` counts only the writes of its own connection, so the connection
+//! of a write stays open if a later step sends `WAIT`.
 
 use super::{
     addressee::{Receivers, receivers, service},
@@ -12,6 +16,7 @@ use crate::{
     scenario::steps::{
         Failure, Step, World,
         words::{Addressee, Check, Command, Comparison, Login, MOST_REQUESTS, Repetition, Scope},
+        world::runtime::Instance,
     },
     survival::traffic::{
         self, Bytes, Client, Endpoint, Limits, Outcome, Question, Session, was_not_sent,
@@ -26,13 +31,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-const DURING_A_FAULT: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
-/// With a password and no user, these ask only whether the login works.
+/// The timeouts of a command to a Service while a lasting fault is in effect.
+const LIMITS_DURING_FAULT: Limits = Limits { connect_ms: 5000, answer_ms: 5000 };
+/// With a password and no user, these commands only test whether the login works.
 const PROBES: &str = "DBSIZE ECHO EXISTS GET INFO";
-/// They may write, although `COMMAND INFO` does not say so.
+/// These commands may write, although `COMMAND INFO` does not say so.
 const SCRIPTS: &str = "EVAL EVALSHA FCALL";
 
-/// What a step asks of Redis.
+/// A Redis command as a step writes it, with its addressee and login.
 #[derive(Clone)]
 pub(super) struct RedisRequest {
     pub(super) command: Command,
@@ -42,19 +48,27 @@ pub(super) struct RedisRequest {
     pub(super) keeps_name: bool,
 }
 
+/// The calls that one request consists of.
+pub(super) struct RedisCalls {
+    pub(super) calls: Vec<RedisCall>,
+    /// Describes the receivers that should be running and are not.
+    pub(super) missing: Option<String>,
+}
+
 /// A command for one receiver.
 #[derive(Clone)]
 pub(super) struct RedisCall {
     client: Arc<Client>,
     pub(super) receiver: Receiver,
     pub(super) command: Command,
-    connection: Connection,
-    /// Whether it follows `MOVED`, as a cluster client does.
-    follows: bool,
+    connection: ConnectionUse,
+    /// Whether the call follows `MOVED`, as a cluster client does.
+    follows_redirects: bool,
     /// Whether the step is about the login or the connection, and not about the command.
     is_probe: bool,
 }
 
+/// A Redis, a Sentinel or a Service that gets a command.
 #[derive(Clone)]
 pub(super) struct Receiver {
     title: String,
@@ -63,31 +77,41 @@ pub(super) struct Receiver {
     pub(super) limits: Limits,
 }
 
+/// The receivers that an addressee stands for.
+struct ReceiverSet {
+    running: Vec<Receiver>,
+    /// Describes the receivers that should be running and are not.
+    missing: Option<String>,
+}
+
 /// The servers that have taken writes, by their address. Their connections stay open for a `WAIT`.
-type Written = Arc<Mutex<BTreeMap<String, Receiver>>>;
+type WrittenServers = Arc<Mutex<BTreeMap<String, Receiver>>>;
 
 /// Which connection a call uses.
 #[derive(Clone)]
-enum Connection {
+enum ConnectionUse {
+    /// A connection for this call only.
     New,
-    /// It stays open.
-    ForWait(Written),
-    OfLastWrite,
+    /// A connection that stays open for a later `WAIT`. The call adds its server to the map.
+    KeepForWait(WrittenServers),
+    /// The connection that the last write has left open.
+    ResumeLastWrite,
 }
 
 /// A series of writes to one addressee. On a Cluster they may reach several shards.
-struct Writes {
+struct WriteSeries {
     to: Addressee,
-    /// The index of the step with the last one.
-    step: usize,
-    servers: Written,
+    /// The index of the step that sent the last write.
+    last_step: usize,
+    servers: WrittenServers,
 }
 
+/// Scenario state: the writes that the next `WAIT` refers to.
 #[derive(Default)]
-struct LastWrite(Option<Writes>);
+struct LastWrite(Option<WriteSeries>);
 
 impl RedisRequest {
-    /// `check` is the next step, if that checks the answers.
+    /// Parses a command line. `check` is the next step, if that checks the answers.
     pub(super) fn new(
         line: &str,
         to: Addressee,
@@ -95,10 +119,10 @@ impl RedisRequest {
         check: Option<&Check>,
     ) -> Step<Self> {
         let command: Command = line.parse().map_err(Failure::broken)?;
-        let keeps_name = check.is_some_and(|check| {
+        let expects_error = check.is_some_and(|check| {
             matches!(check.comparison, Comparison::Error(_)) && !check.forbids_a_status()
         });
-        Ok(Self { command, to, login, keeps_name })
+        Ok(Self { command, to, login, keeps_name: expects_error })
     }
 
     /// Fails for a command whose effect no later step could see.
@@ -110,37 +134,41 @@ impl RedisRequest {
         }
     }
 
-    /// One call for each receiver and key, and who should be there and is not.
+    /// Prepares one call for each receiver and key.
     pub(super) async fn calls(
         &self,
         world: &mut World,
         repetition: &Repetition,
-        patience: Duration,
-    ) -> Step<(Vec<RedisCall>, Option<String>)> {
-        let pattern =
-            if let Repetition::EachKey(pattern) = repetition { Some(pattern) } else { None };
+        timeout: Duration,
+    ) -> Step<RedisCalls> {
         require_key(&self.command, repetition)?;
-        let is_wait = self.command.scope() == Some(Scope::LastWrite) && !self.keeps_name;
-        let (all, missing) = if is_wait {
-            (self.of_last_write(world, repetition)?, None)
-        } else {
-            self.receivers(world, pattern.is_some(), patience).await?
+        let key_pattern = match repetition {
+            Repetition::EachKey(pattern) => Some(pattern),
+            _ => None,
         };
+
+        let is_wait = self.command.scope() == Some(Scope::LastWrite) && !self.keeps_name;
+        let ReceiverSet { running, missing } = if is_wait {
+            ReceiverSet { running: self.receivers_of_last_write(world, repetition)?, missing: None }
+        } else {
+            self.find_receivers(world, key_pattern.is_some(), timeout).await?
+        };
+
         let client = world.client().await?;
         let connection = if is_wait {
-            Connection::OfLastWrite
+            ConnectionUse::ResumeLastWrite
         } else {
-            self.connection(world, &client, &all).await?
+            self.choose_connection(world, &client, &running).await?
         };
+
         let mut calls = Vec::new();
-        for mut receiver in all {
-            self.log_in(world, &mut receiver.endpoint);
-            let commands = match pattern {
-                Some(pattern) => keys(world, &receiver, pattern)
-                    .await?
-                    .iter()
-                    .map(|key| self.command.replacing(KEY, key))
-                    .collect(),
+        for mut receiver in running {
+            self.configure_endpoint(world, &mut receiver.endpoint);
+            let commands = match key_pattern {
+                Some(pattern) => {
+                    let keys = scan_keys(world, &receiver, pattern).await?;
+                    keys.iter().map(|key| self.command.replacing(KEY, key)).collect()
+                }
                 None => vec![self.command.clone()],
             };
             for command in commands {
@@ -149,12 +177,12 @@ impl RedisRequest {
                     receiver: receiver.clone(),
                     command,
                     connection: connection.clone(),
-                    follows: matches!(self.to, Addressee::Master | Addressee::Service(_)),
+                    follows_redirects: matches!(self.to, Addressee::Master | Addressee::Service(_)),
                     is_probe: self.is_probe(),
                 });
             }
         }
-        Ok((calls, missing))
+        Ok(RedisCalls { calls, missing })
     }
 
     fn is_probe(&self) -> bool {
@@ -165,169 +193,200 @@ impl RedisRequest {
         }
     }
 
-    fn log_in(&self, world: &World, endpoint: &mut Endpoint) {
+    /// Gives the endpoint the step's login, and undoes `rename-command` if the step needs that.
+    fn configure_endpoint(&self, world: &World, endpoint: &mut Endpoint) {
         match &self.login {
             Login::Usual => {}
             Login::Database(database) => endpoint.db = u32::try_from(*database).unwrap_or(u32::MAX),
             Login::As { user, password } => {
-                password.iter().for_each(|password| world.evidence().secret(password));
+                if let Some(password) = password {
+                    world.evidence().secret(password);
+                }
                 endpoint.username.clone_from(user);
                 endpoint.password = password.as_deref().map(Into::into);
             }
         }
+
         if self.keeps_name {
             endpoint.renamed.retain(|name, _| !name.eq_ignore_ascii_case(&self.command.name()));
         }
     }
 
-    async fn receivers(
+    async fn find_receivers(
         &self,
         world: &mut World,
         is_for_each_key: bool,
-        patience: Duration,
-    ) -> Step<(Vec<Receiver>, Option<String>)> {
+        timeout: Duration,
+    ) -> Step<ReceiverSet> {
         if let Addressee::Service(name) = &self.to {
             if is_for_each_key {
                 return Err(Failure::broken(
                     "a Service may lead to only some of the keys; send the command to each master",
                 ));
             }
-            let (endpoint, place) = service(world, name, patience).await?;
-            let is_held = world.engine.run.as_ref().is_some_and(|run| run.has_lasting_fault());
-            let limits = if is_held { DURING_A_FAULT } else { Limits::PATIENT };
-            return Ok((
-                vec![Receiver { title: format!("the Service {name}"), place, endpoint, limits }],
-                None,
-            ));
+            let receiver = service_receiver(world, name, timeout).await?;
+            return Ok(ReceiverSet { running: vec![receiver], missing: None });
         }
-        let Receivers { all: instances, missing } = receivers(world, &self.to, patience).await?;
-        let setting = self
-            .command
-            .words()
-            .into_iter()
-            .nth(if self.command.is("CONFIG") { 2 } else { 0 })
-            .unwrap_or_default();
-        let mut all = Vec::new();
-        for instance in instances {
-            let limits = if instance.answers { Limits::PATIENT } else { Limits::default() };
-            all.push(Receiver {
-                place: instance.place_of_setting(&setting),
-                title: instance.name,
-                endpoint: instance.endpoint,
-                limits,
-            });
-        }
-        let is_for_one = self.to == Addressee::Master
+
+        let Receivers { all: instances, missing } = receivers(world, &self.to, timeout).await?;
+        let mut running: Vec<Receiver> =
+            instances.into_iter().map(|instance| self.instance_receiver(instance)).collect();
+        let needs_one_master = self.to == Addressee::Master
             && !is_for_each_key
             && self.command.scope() != Some(Scope::Server);
-        if !is_for_one || all.is_empty() {
-            return Ok((all, missing));
+        if !needs_one_master || running.is_empty() {
+            return Ok(ReceiverSet { running, missing });
         }
-        let others = all.split_off(1);
-        if !others.is_empty()
-            && self.differs_between_shards(&*world.client().await?, &all[0]).await?
-        {
-            for other in others {
-                world.not_asked(
-                    format!("master {}", other.title),
-                    &format!("was not asked, only {}", all[0].title),
-                );
+
+        // Only the first master gets the command.
+        let other_masters = running.split_off(1);
+        if !other_masters.is_empty() {
+            let first = &running[0];
+            let client = world.client().await?;
+            if self.differs_between_shards(&client, first).await? {
+                for other in other_masters {
+                    world.not_asked(
+                        format!("master {}", other.title),
+                        &format!("was not asked, only {}", first.title),
+                    );
+                }
             }
         }
         // A key of a shard without a master gets an error of its own.
-        Ok((all, None))
+        Ok(ReceiverSet { running, missing: None })
     }
 
-    /// A command with a key finds its shard. Redis knows whether it has one.
+    fn instance_receiver(&self, instance: Instance) -> Receiver {
+        // In `CONFIG GET name` and `CONFIG SET name …`, the third word names the setting.
+        let setting_position = if self.command.is("CONFIG") { 2 } else { 0 };
+        let setting = self.command.words().into_iter().nth(setting_position).unwrap_or_default();
+        let limits = if instance.answers { Limits::PATIENT } else { Limits::default() };
+        Receiver {
+            place: instance.place_of_setting(&setting),
+            title: instance.name,
+            endpoint: instance.endpoint,
+            limits,
+        }
+    }
+
+    /// Whether another shard could answer differently. A command with a key is redirected to its
+    /// shard, and `COMMAND GETKEYS` shows whether it has one.
     async fn differs_between_shards(&self, client: &Client, receiver: &Receiver) -> Step<bool> {
         if let Some(scope) = self.command.scope() {
             return Ok(scope == Scope::Shard);
         }
+
         let words = self.command.words();
-        let question: Vec<&str> =
-            ["COMMAND", "GETKEYS"].into_iter().chain(words.iter().map(String::as_str)).collect();
-        Ok(
-            match client
-                .command_within(&receiver.endpoint, &question, receiver.limits)
-                .await?
-                .answer
-            {
-                traffic::Answer::Value(keys) => keys.array().is_some_and(<[_]>::is_empty),
-                traffic::Answer::Refused(error) => {
-                    error.contains("no key arguments") || words.len() == 1
-                }
-                traffic::Answer::Unknown(_) => false,
-            },
-        )
+        let mut get_keys = vec!["COMMAND", "GETKEYS"];
+        get_keys.extend(words.iter().map(String::as_str));
+        let reply = client.command_within(&receiver.endpoint, &get_keys, receiver.limits).await?;
+        let has_no_key = match reply.answer {
+            traffic::Answer::Value(keys) => keys.array().is_some_and(<[_]>::is_empty),
+            traffic::Answer::Refused(error) => {
+                error.contains("no key arguments") || words.len() == 1
+            }
+            traffic::Answer::Unknown(_) => false,
+        };
+        Ok(has_no_key)
     }
 
-    /// A write that a later `WAIT` needs keeps its connection, and becomes the last write.
-    async fn connection(
+    /// A write that a later `WAIT` needs keeps its connection, and becomes the last write. Any
+    /// other command gets a new connection.
+    async fn choose_connection(
         &self,
         world: &mut World,
         client: &Client,
-        all: &[Receiver],
-    ) -> Step<Connection> {
-        let is_awaited =
+        running: &[Receiver],
+    ) -> Step<ConnectionUse> {
+        let has_later_wait =
             world.stage.case.scenario.steps.iter().skip(world.step + 1).any(sends_wait);
-        let Some(first) = all.first().filter(|_| is_awaited) else {
+        if !has_later_wait || running.is_empty() {
             forget_last_write(world);
-            return Ok(Connection::New);
-        };
-        let info = client
-            .command_within(
-                &first.endpoint,
-                &["COMMAND", "INFO", &self.command.name()],
-                first.limits,
-            )
-            .await?;
-        let flags = if let traffic::Answer::Value(info) = info.answer {
-            info.to_json()[0][2].as_array().cloned()
+            return Ok(ConnectionUse::New);
+        }
+
+        if self.may_write(client, &running[0]).await? {
+            Ok(ConnectionUse::KeepForWait(self.record_write(world)))
         } else {
-            None
+            Ok(ConnectionUse::New)
+        }
+    }
+
+    /// Asks Redis whether the command may write.
+    async fn may_write(&self, client: &Client, receiver: &Receiver) -> Step<bool> {
+        let name = self.command.name();
+        let command_info = ["COMMAND", "INFO", name.as_str()];
+        let reply =
+            client.command_within(&receiver.endpoint, &command_info, receiver.limits).await?;
+
+        // The reply has one entry, whose third item lists the flags.
+        let flags = match reply.answer {
+            traffic::Answer::Value(entries) => entries.to_json()[0][2].as_array().cloned(),
+            _ => None,
         };
         // Without flags it may be a write: `COMMAND` is refused, or only the subcommands have
         // flags.
-        let may_write =
+        let flags_allow_write =
             flags.is_none_or(|flags| flags.is_empty() || flags.contains(&"write".into()));
-        let is_write = self.command.is(SCRIPTS) || may_write && !self.command.is_report();
-        Ok(if is_write { Connection::ForWait(self.record_write(world)) } else { Connection::New })
+        Ok(self.command.is(SCRIPTS) || (flags_allow_write && !self.command.is_report()))
     }
 
-    /// A `WAIT` ends a series of writes, and so does a fault, after which another Redis may be
-    /// master.
-    fn record_write(&self, world: &mut World) -> Written {
-        let mut earlier =
-            world.state.get_mut::<LastWrite>().0.take().filter(|writes| writes.to == self.to);
-        let steps = world.stage.case.scenario.steps.iter().take(world.step);
-        earlier.take_if(|writes| {
-            steps
-                .skip(writes.step)
-                .any(|step| sends_wait(step) || Property::InjectsFault.is_of(step))
-        });
-        let servers = earlier.map(|writes| writes.servers).unwrap_or_default();
-        world.state.get_mut::<LastWrite>().0 =
-            Some(Writes { to: self.to.clone(), step: world.step, servers: Arc::clone(&servers) });
+    /// Adds this write to the current series, or starts a new series. Returns the servers of the
+    /// series.
+    fn record_write(&self, world: &mut World) -> WrittenServers {
+        let earlier = world.state.get_mut::<LastWrite>().0.take();
+        let servers = match earlier {
+            Some(series) if series.to == self.to && !series.has_ended(world) => series.servers,
+            _ => WrittenServers::default(),
+        };
+
+        let series = WriteSeries {
+            to: self.to.clone(),
+            last_step: world.step,
+            servers: Arc::clone(&servers),
+        };
+        world.state.get_mut::<LastWrite>().0 = Some(series);
         servers
     }
 
-    fn of_last_write(&self, world: &World, repetition: &Repetition) -> Step<Vec<Receiver>> {
+    /// Returns the servers that a `WAIT` goes to. Fails if no write to the same addressee precedes
+    /// it.
+    fn receivers_of_last_write(
+        &self,
+        world: &World,
+        repetition: &Repetition,
+    ) -> Step<Vec<Receiver>> {
         match (&world.state.get::<LastWrite>().0, repetition) {
-            (Some(writes), Repetition::Times(_)) if writes.to == self.to => Ok(writes
-                .servers
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .values()
-                .cloned()
-                .collect()),
+            (Some(series), Repetition::Times(_)) if series.to == self.to => {
+                let servers = series.servers.lock().unwrap_or_else(PoisonError::into_inner);
+                Ok(servers.values().cloned().collect())
+            }
             _ => Err(no_write_before(&self.command)),
         }
     }
 }
 
-/// Any other request may write on a connection of its own, which a `WAIT` would not count.
+impl WriteSeries {
+    /// A `WAIT` ends a series of writes, and so does a fault, after which another Redis may be
+    /// master.
+    fn has_ended(&self, world: &World) -> bool {
+        let earlier_steps = world.stage.case.scenario.steps.iter().take(world.step);
+        let mut steps_since = earlier_steps.skip(self.last_step);
+        steps_since.any(|step| sends_wait(step) || Property::InjectsFault.is_of(step))
+    }
+}
+
+/// Ends the series of writes. Any other request may write on a connection of its own, which a
+/// `WAIT` would not count.
 pub(super) fn forget_last_write(world: &mut World) {
     world.state.get_mut::<LastWrite>().0 = None;
+}
+
+async fn service_receiver(world: &mut World, name: &str, timeout: Duration) -> Step<Receiver> {
+    let (endpoint, place) = service(world, name, timeout).await?;
+    let is_during_fault = world.engine.run.as_ref().is_some_and(|run| run.has_lasting_fault());
+    let limits = if is_during_fault { LIMITS_DURING_FAULT } else { Limits::PATIENT };
+    Ok(Receiver { title: format!("the Service {name}"), place, endpoint, limits })
 }
 
 /// Whether the command may have reached the server that has its key.
@@ -339,36 +398,48 @@ fn has_arrived(outcome: &Outcome) -> bool {
     }
 }
 
+/// Whether the step sends `WAIT`, or another command that refers to the last write.
 fn sends_wait(step: &gherkin::Step) -> bool {
-    let line = Property::SendsRedisCommand.first_argument(step);
-    line.is_some_and(|line| {
-        line.parse().is_ok_and(|command: Command| command.scope() == Some(Scope::LastWrite))
-    })
+    let Some(line) = Property::SendsRedisCommand.first_argument(step) else {
+        return false;
+    };
+    line.parse::<Command>().is_ok_and(|command| command.scope() == Some(Scope::LastWrite))
 }
 
-/// The keys of one Redis that match. Those beyond the limit count as not asked.
-async fn keys(
+/// Returns the keys of one Redis that match the pattern. Keys beyond the limit, and keys whose
+/// names are not UTF-8, are recorded as not asked.
+async fn scan_keys(
     world: &mut World,
-    Receiver { title, endpoint, .. }: &Receiver,
+    receiver: &Receiver,
     pattern: &str,
 ) -> Step<BTreeSet<String>> {
-    let (mut keys, mut cursor) = (BTreeSet::new(), "0".to_owned());
+    let Receiver { title, endpoint, .. } = receiver;
+    let mut keys = BTreeSet::new();
+    let mut cursor = "0".to_owned();
     loop {
-        let page =
+        let reply =
             world.command(endpoint, &["SCAN", &cursor, "MATCH", pattern, "COUNT", "1000"]).await;
-        let page = page.map_err(|failure| {
+        let page = reply.map_err(|failure| {
             failure.undecided_if(Some(format!("the keys of {title} cannot be listed")))
         })?;
-        keys.extend(
-            page[1].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned),
-        );
-        if keys.extract_if(.., |key| key.contains(char::REPLACEMENT_CHARACTER)).count() > 0 {
+
+        // A page consists of the next cursor and a list of keys.
+        cursor = page[0].as_str().unwrap_or("0").to_owned();
+        let mut has_binary_key = false;
+        for key in page[1].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            if key.contains(char::REPLACEMENT_CHARACTER) {
+                has_binary_key = true;
+            } else {
+                keys.insert(key.to_owned());
+            }
+        }
+        if has_binary_key {
             world.not_asked(
                 format!("some keys of {title}"),
                 "were not asked, because their names are no text",
             );
         }
-        page[0].as_str().unwrap_or("0").clone_into(&mut cursor);
+
         if cursor == "0" {
             return Ok(keys);
         }
@@ -391,94 +462,110 @@ impl RedisCall {
         }
     }
 
-    /// The connections are all open before the first command is sent, and until the last answer has
-    /// come.
+    /// Sends the command once on each of several connections. They are all open before the first
+    /// command is sent, and until the last answer has come.
     pub(super) async fn send(&self, connections: usize) -> Step<Vec<Answer>> {
         let began = Instant::now();
-        let outcomes = self.ask(&self.receiver, connections).await?;
-        let outcomes =
-            try_join_all(outcomes.into_iter().map(|outcome| self.redirected(outcome))).await?;
+        let outcomes = self.send_to(&self.receiver, connections).await?;
+        let redirects = outcomes.into_iter().map(|outcome| self.follow_redirect(outcome));
+        let outcomes = try_join_all(redirects).await?;
         let took = began.elapsed();
-        outcomes
-            .into_iter()
-            .map(|outcome| Ok(Answer { took, ..self.answer(outcome, connections)? }))
-            .collect()
+
+        let mut answers = Vec::new();
+        for outcome in outcomes {
+            answers.push(Answer { took, ..self.answer_from(outcome, connections)? });
+        }
+        Ok(answers)
     }
 
-    async fn ask(&self, receiver: &Receiver, connections: usize) -> Step<Vec<Outcome>> {
+    async fn send_to(&self, receiver: &Receiver, connections: usize) -> Step<Vec<Outcome>> {
         let address = format!("{}:{}", receiver.endpoint.host, receiver.endpoint.port);
+        let session = match self.connection {
+            ConnectionUse::New => Session::None,
+            ConnectionUse::KeepForWait(_) => Session::Keep(address.clone()),
+            ConnectionUse::ResumeLastWrite => Session::Resume(address.clone()),
+        };
+        // Only a scan that starts at its first page is continued to the end.
+        let cursor = if self.command.begins_at_first_page() { self.command.cursor() } else { None };
         let question = Question {
             command: self.command.bytes().iter().cloned().map(Bytes).collect(),
             connections,
             wants_types: self.command.wants_types(),
-            cursor: self.command.cursor().filter(|_| self.command.begins_at_first_page()),
-            session: match self.connection {
-                Connection::New => Session::None,
-                Connection::ForWait(_) => Session::Keep(address.clone()),
-                Connection::OfLastWrite => Session::Resume(address.clone()),
-            },
+            cursor,
+            session,
             limits: self.receiver.limits,
         };
         let outcomes = self.client.ask(&receiver.endpoint, question).await?;
-        if let Connection::ForWait(servers) = &self.connection
+
+        if let ConnectionUse::KeepForWait(servers) = &self.connection
             && outcomes.iter().any(has_arrived)
         {
-            servers
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(address, receiver.clone());
+            let mut servers = servers.lock().unwrap_or_else(PoisonError::into_inner);
+            servers.insert(address, receiver.clone());
         }
         Ok(outcomes)
     }
 
-    async fn redirected(&self, outcome: Outcome) -> Step<Outcome> {
-        if let Outcome::Error(error) = &outcome
-            && let Some((host, port)) = error
-                .strip_prefix("MOVED ")
-                .and_then(|moved| moved.split_once(' ')?.1.rsplit_once(':'))
-            && self.follows
+    /// After a `MOVED` error, sends the command again to the master that the error names. Any other
+    /// outcome is returned unchanged.
+    async fn follow_redirect(&self, outcome: Outcome) -> Step<Outcome> {
+        if self.follows_redirects
+            && let Outcome::Error(error) = &outcome
+            && let Some(owner) = self.redirect_target(error)
         {
-            let endpoint = self
-                .receiver
-                .endpoint
-                .at(host, port.parse().unwrap_or(self.receiver.endpoint.port));
-            let owner = Receiver {
-                title: format!("the master at {host}:{port}"),
-                endpoint,
-                ..self.receiver.clone()
-            };
-            return Ok(self.ask(&owner, 1).await?.remove(0));
+            return Ok(self.send_to(&owner, 1).await?.remove(0));
         }
         Ok(outcome)
     }
 
-    fn answer(&self, outcome: Outcome, connections: usize) -> Step<Answer> {
+    /// Returns the receiver that an error of the form `MOVED slot host:port` names.
+    fn redirect_target(&self, error: &str) -> Option<Receiver> {
+        let (_slot, address) = error.strip_prefix("MOVED ")?.split_once(' ')?;
+        let (host, port) = address.rsplit_once(':')?;
+        let port_number = port.parse().unwrap_or(self.receiver.endpoint.port);
+        Some(Receiver {
+            title: format!("the master at {host}:{port}"),
+            endpoint: self.receiver.endpoint.at(host, port_number),
+            ..self.receiver.clone()
+        })
+    }
+
+    fn answer_from(&self, outcome: Outcome, connections: usize) -> Step<Answer> {
         let origin = self.origin();
-        let error = match outcome {
-            Outcome::Reply(tree) => return Ok(origin.reply(&self.command, &tree)),
-            Outcome::Unknown(reason) => return Ok(origin.answer(Status::NoAnswer, &reason)),
-            Outcome::SessionEnded => return Err(no_write_before(&self.command)),
+        match outcome {
+            Outcome::Reply(tree) => Ok(origin.reply(&self.command, &tree)),
+            Outcome::Unknown(reason) => Ok(origin.answer(Status::NoAnswer, &reason)),
+            Outcome::SessionEnded => Err(no_write_before(&self.command)),
             Outcome::NotSent(reason) if was_not_sent(&reason) => {
-                return Ok(origin.answer(Status::NotSent, &reason));
+                Ok(origin.answer(Status::NotSent, &reason))
             }
             // This error would pass for the refusal of a wrong password.
             Outcome::NotSent(error) if error.contains("without any password configured") => {
-                return Err(Failure::violated(format!("{} asks for no password", origin.title))
-                    .pointing_to(origin.place));
+                let failure = Failure::violated(format!("{} asks for no password", origin.title));
+                Err(failure.pointing_to(origin.place))
             }
-            Outcome::NotSent(error) | Outcome::Error(error) => error,
-        };
+            Outcome::NotSent(error) | Outcome::Error(error) => {
+                let status = Status::Error(self.classify_error(&error, connections));
+                Ok(origin.answer(status, &error))
+            }
+        }
+    }
+
+    /// Decides what an error refuses. If the step tests the login or the number of connections,
+    /// their refusal is the refusal of the request.
+    fn classify_error(&self, error: &str, connections: usize) -> ErrorOrigin {
         // An error of Redis begins with its code in capitals.
-        let is_of_redis = error.starts_with(char::is_uppercase) || self.command.is(SCRIPTS);
-        let refused = match if is_of_redis {
-            ErrorOrigin::of(&error, Some(&self.command))
+        let is_from_redis = error.starts_with(char::is_uppercase) || self.command.is(SCRIPTS);
+        let refused = if is_from_redis {
+            ErrorOrigin::of(error, Some(&self.command))
         } else {
             ErrorOrigin::Connection
-        } {
+        };
+
+        match refused {
             ErrorOrigin::Login | ErrorOrigin::Connection if self.is_probe => ErrorOrigin::Request,
             ErrorOrigin::Connection if connections > 1 => ErrorOrigin::Request,
             other => other,
-        };
-        Ok(origin.answer(Status::Error(refused), &error))
+        }
     }
 }

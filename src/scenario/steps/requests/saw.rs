@@ -1,4 +1,7 @@
-//! What a check that passed has seen, in one short line, so that a reader can tell an empty tick.
+//! Summarizes, in one short line, the values that a passed check has compared.
+//!
+//! The report shows the line, so that a reader can recognize a check that passed on an empty
+//! answer. Values that may be secret are shown only by their size.
 
 use super::{
     answer::{Answer, Kind},
@@ -16,99 +19,134 @@ use crate::{
     },
 };
 
-/// Characters of one value.
-const LONGEST: usize = 100;
-/// Different values of one check.
-const MOST: usize = 3;
+/// The maximum number of characters that are shown of one value.
+const MAX_VALUE_CHARACTERS: usize = 100;
+/// The maximum number of different values that are shown for one check.
+const MAX_DISTINCT_VALUES: usize = 3;
+/// The maximum number of summaries for one step. A step in Rust may run any number of checks.
+const MAX_SUMMARIES: usize = 10;
 
-/// What the checks of the present step have seen.
+/// Scenario state: the summaries of the current step's checks.
 #[derive(Default)]
-struct Saw(Vec<String>);
+struct CheckSummaries(Vec<String>);
 
-pub(in crate::scenario::steps) fn keep(world: &mut World, seen: String) {
-    world.state.get_mut::<Saw>().0.push(seen);
+/// Stores the summary of one check.
+pub(in crate::scenario::steps) fn keep(world: &mut World, summary: String) {
+    world.state.get_mut::<CheckSummaries>().0.push(summary);
 }
 
-/// What the checks have seen since the last call. A step in Rust may run any number of them.
+/// Removes and returns the summaries that were stored since the last call.
 pub(crate) fn take(world: &mut World) -> impl Iterator<Item = String> + use<> {
-    std::mem::take(&mut world.state.get_mut::<Saw>().0).into_iter().take(10)
+    let summaries = std::mem::take(&mut world.state.get_mut::<CheckSummaries>().0);
+    summaries.into_iter().take(MAX_SUMMARIES)
 }
 
-/// `"PONG" (3 times)`.
+/// Summarizes the compared values, such as `"PONG" (3 times)`. Each answer comes with the value
+/// that the check selected from it, if there is one.
 pub(super) fn summary<'a>(
     check: &Check,
-    all: impl Iterator<Item = (&'a Answer, Option<&'a Seen>)>,
+    compared: impl Iterator<Item = (&'a Answer, Option<&'a Seen>)>,
     redactor: &Redactor,
 ) -> String {
-    let mut counted: Vec<(String, usize)> = Vec::new();
+    let mut counts: Vec<(String, usize)> = Vec::new();
     let mut others = 0;
-    for text in all.map(|(answer, seen)| described(check, answer, seen)) {
-        match counted.iter().position(|(known, _)| *known == text) {
-            Some(index) => counted[index].1 += 1,
-            None if counted.len() < MOST => counted.push((text, 1)),
-            None => others += 1,
+    for (answer, seen) in compared {
+        let text = match seen {
+            Some(seen) => describe_value(check, answer, seen),
+            None => describe_without_value(check, answer),
+        };
+        if let Some((_, count)) = counts.iter_mut().find(|(known, _)| *known == text) {
+            *count += 1;
+        } else if counts.len() < MAX_DISTINCT_VALUES {
+            counts.push((text, 1));
+        } else {
+            others += 1;
         }
     }
+
     let mut parts = Vec::new();
-    for (text, count) in counted {
+    for (text, count) in counts {
         let text = bounded(&text, redactor);
         parts.push(if count == 1 { text } else { format!("{text} ({count} times)") });
     }
-    parts.extend((others > 0).then(|| format!("and {others} more")));
+    if others > 0 {
+        parts.push(format!("and {others} more"));
+    }
     parts.join("; ")
 }
 
-/// On one line. Passwords are taken out first, because the cut could split one.
+/// Puts a text on one line and shortens it. Passwords are redacted first, because the cut could
+/// split one.
 pub(in crate::scenario::steps) fn bounded(text: &str, redactor: &Redactor) -> String {
     redactor.learn_from_output(text.as_bytes());
-    let text = redactor.text(text).replace(char::is_control, " ");
-    text.char_indices()
-        .nth(LONGEST)
-        .map_or_else(|| text.clone(), |(cut, _)| format!("{}…", &text[..cut]))
-}
-
-fn described(check: &Check, answer: &Answer, seen: Option<&Seen>) -> String {
-    let kind = &answer.origin.kind;
-    let Some(seen) = seen else {
-        return match (kind, &check.part, answer.status.code()) {
-            (Kind::Missing(_), ..) => format!("no {}", answer.origin.title),
-            (_, Part::Header(_), _) => format!("no such header among {}", answer.headers.len()),
-            (_, Part::Field(_), _) => {
-                format!("no such field in {}", size(&answer.value.shape, &answer.text))
-            }
-            (.., Some(code)) => format!("status {code}"),
-            _ => format!("\"{}\"", answer.text),
-        };
-    };
-    let (shape, text) = (&seen.value.shape, &seen.value.text);
-    // Files, objects and headers may hold secrets that no name gives away. Only a value that the
-    // step names is safe.
-    let is_named = matches!(
-        check.comparison,
-        Comparison::Is(_) | Comparison::HasAt(..) | Comparison::Range(..)
-    );
-    let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret");
-    let is_private = mentions(&seen.name, ANY)
-        || matches!(kind, Kind::File(_))
-        || matches!(kind, Kind::Object(_)) && seen.value.has_parts()
-        || matches!(check.part, Part::Header(_));
-    match (shape, &check.comparison) {
-        _ if is_secret || is_private && !is_named => size(shape, text),
-        (Shape::Nothing | Shape::Flag | Shape::Number, _) => text.clone(),
-        (Shape::Text, Comparison::Contains(wanted)) if text.contains('\n') => {
-            format!(
-                "{}, with \"{}\"",
-                size(shape, text),
-                text.lines().find(|line| line.contains(wanted)).unwrap_or(wanted)
-            )
-        }
-        (Shape::Text, _) if !text.contains('\n') => format!("\"{text}\""),
-        _ if text.is_empty() => size(shape, text),
-        _ => format!("{}: {text}", size(shape, text)),
+    let line = redactor.text(text).replace(char::is_control, " ");
+    let cut = line.char_indices().nth(MAX_VALUE_CHARACTERS);
+    match cut {
+        Some((end, _)) => format!("{}…", &line[..end]),
+        None => line,
     }
 }
 
-fn size(shape: &Shape, text: &str) -> String {
+/// Describes an answer from which the check has selected no value.
+fn describe_without_value(check: &Check, answer: &Answer) -> String {
+    if matches!(answer.origin.kind, Kind::Missing(_)) {
+        return format!("no {}", answer.origin.title);
+    }
+    match (&check.part, answer.status.code()) {
+        (Part::Header(_), _) => format!("no such header among {}", answer.headers.len()),
+        (Part::Field(_), _) => {
+            format!("no such field in {}", describe_size(&answer.value.shape, &answer.text))
+        }
+        (_, Some(code)) => format!("status {code}"),
+        (_, None) => format!("\"{}\"", answer.text),
+    }
+}
+
+fn describe_value(check: &Check, answer: &Answer, seen: &Seen) -> String {
+    let shape = &seen.value.shape;
+    let text = &seen.value.text;
+    let size = describe_size(shape, text);
+    if must_hide_value(check, &answer.origin.kind, seen) {
+        return size;
+    }
+
+    let has_several_lines = text.contains('\n');
+    match (shape, &check.comparison) {
+        (Shape::Nothing | Shape::Flag | Shape::Number, _) => text.clone(),
+        (Shape::Text, Comparison::Contains(wanted)) if has_several_lines => {
+            let line = text.lines().find(|line| line.contains(wanted)).unwrap_or(wanted);
+            format!("{size}, with \"{line}\"")
+        }
+        (Shape::Text, _) if !has_several_lines => format!("\"{text}\""),
+        _ if text.is_empty() => size,
+        _ => format!("{size}: {text}"),
+    }
+}
+
+/// Whether the value may be a secret.
+fn must_hide_value(check: &Check, kind: &Kind, seen: &Seen) -> bool {
+    if kind.document().is_some_and(|object| object.kind() == "Secret") {
+        return true;
+    }
+
+    // Files, objects and headers may hold secrets that no name gives away. Only a value that the
+    // step names is safe.
+    let is_named_by_step = matches!(
+        check.comparison,
+        Comparison::Is(_) | Comparison::HasAt(..) | Comparison::Range(..)
+    );
+    let source_may_hold_secret = match kind {
+        Kind::File(_) => true,
+        Kind::Object(_) => seen.value.has_parts(),
+        _ => false,
+    };
+    let is_header = matches!(check.part, Part::Header(_));
+    let may_be_secret = mentions(&seen.name, ANY) || source_may_hold_secret || is_header;
+    may_be_secret && !is_named_by_step
+}
+
+/// Returns a text such as `3 items` or `1 line`.
+fn describe_size(shape: &Shape, text: &str) -> String {
     let (count, noun) = match shape {
         Shape::List(items) | Shape::Set(items) => (items.len(), "item"),
         Shape::Map(fields) => (fields.len(), "field"),

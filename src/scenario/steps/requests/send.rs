@@ -1,19 +1,22 @@
 //! Sends a request of any kind to its addressees, as often as its step says.
+//!
+//! A [`Request`] is first resolved into one [`Leg`] for each receiver. Each leg is then sent, and
+//! sent again until it gets a connection or the time is up.
 
 use super::{
     addressee::{Receivers, receivers},
     answer::{Answer, ErrorOrigin, Kind, Origin, Status},
     body,
     cookies::{self, Cookies},
-    keys,
+    keys, logged_errors,
     readings::read,
-    redis::{RedisCall, RedisRequest},
-    shell,
+    redis::{RedisCall, RedisCalls, RedisRequest},
+    shell, stand_in,
     typed::Typed,
 };
 use crate::{
     base::wait::{Poll, poll},
-    manifest::ObjectKey,
+    manifest::{ObjectKey, Place},
     plan::spec::Property,
     scenario::steps::{
         Failure, Step, World,
@@ -25,7 +28,7 @@ use crate::{
         words::{Addressee, Check, NO_SUCH_KEY, Reading, Repetition},
     },
     survival::traffic::{Called, Client, HttpRequest, McpEndpoint, was_not_sent},
-    targets::{ContainerRef, Target},
+    targets::{ContainerRef, ExecOutput, Target},
 };
 use futures::future::try_join_all;
 use serde_json::Value;
@@ -34,24 +37,31 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The most processes or pods that one step starts.
-const MOST_PROCESSES: usize = 100;
-/// For a request that is repeated: a packet to a pod that has gone gets no answer, and the next
-/// attempt may reach the new one.
+/// The maximum number of processes or pods that one step starts.
+const MAX_PROCESSES: usize = 100;
+/// A request that may wait less than this for a connection uses [`QUICK_CONNECT_MS`].
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The connect timeout of a request that is repeated: a packet to a pod that has gone gets no
+/// answer, and the next attempt may reach the new one.
 const QUICK_CONNECT_MS: u64 = 2000;
-/// A repeated request ends after so many timeouts in a row.
-const MOST_TIMEOUTS: usize = 10;
+/// A repeated request fails after this many timeouts in a row.
+const MAX_TIMEOUTS: usize = 10;
+/// The pause between two attempts to get a connection.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// The exit codes with which a shell reports that it cannot execute a command, or cannot find it.
+const CANNOT_RUN_CODES: [i32; 2] = [126, 127];
 
+/// The action of a step, and how often it is performed.
 #[derive(Clone)]
 pub(super) struct Request {
     pub(super) action: Action,
     pub(super) repetition: Repetition,
 }
 
-/// What a step asks for. Its addressees are found again each time that it is sent.
+/// The thing that a step sends, runs or reads. Its addressees are looked up again each time.
 #[derive(Clone)]
 pub(super) enum Action {
-    /// With the workloads that must run for it.
+    /// A call whose receiver is already known, with the workloads that must run for it.
     Fixed(Box<Leg>, Vec<ObjectKey>),
     Redis(RedisRequest),
     Shell {
@@ -71,116 +81,127 @@ pub(super) struct Leg {
     pub(super) call: Call,
 }
 
+/// Everything that is needed to send one [`Leg`].
 #[derive(Clone)]
 pub(super) enum Call {
     Http(Arc<Client>, HttpRequest, Cookies),
+    /// A call of an MCP tool.
     Tool {
         client: Arc<Client>,
         endpoint: McpEndpoint,
         name: String,
         arguments: Value,
     },
+    /// A script to run in a container.
     Shell(ContainerRef, String),
+    /// A script to run on this machine.
     Local(Box<LocalCommand>),
     Job(Box<Job>),
     Redis(Box<RedisCall>),
-    /// Says who is not running.
+    /// Sends nothing. The text describes the receivers that are not running.
     Missing(String),
 }
 
+/// A request whose addressees have been looked up.
+struct ResolvedRequest {
+    legs: Vec<Leg>,
+    /// The workloads that must run for the request.
+    workloads: Vec<ObjectKey>,
+}
+
+impl Action {
+    pub(super) fn fixed(origin: Origin, call: Call, workloads: Vec<ObjectKey>) -> Self {
+        Self::Fixed(Box::new(Leg { origin, call }), workloads)
+    }
+}
+
 impl Request {
-    /// Gives an answer for each receiver and repetition. The first request to each waits up to
-    /// `patience` for a connection.
-    pub(super) async fn send(&self, world: &mut World, patience: Duration) -> Step<Vec<Answer>> {
-        let (mut legs, workloads) = match &self.action {
+    /// Returns an answer for each receiver and repetition. The first request to each receiver waits
+    /// up to `timeout` for a connection.
+    pub(super) async fn send(&self, world: &mut World, timeout: Duration) -> Step<Vec<Answer>> {
+        let ResolvedRequest { mut legs, workloads } = match &self.action {
             Action::Reading { reading, check } => {
-                return Box::pin(read(world, reading, check, patience)).await;
+                return Box::pin(read(world, reading, check, timeout)).await;
             }
-            Action::Fixed(leg, workloads) => (vec![Leg::clone(leg)], workloads.clone()),
+            Action::Fixed(leg, workloads) => {
+                ResolvedRequest { legs: vec![Leg::clone(leg)], workloads: workloads.clone() }
+            }
             Action::Redis(request) => {
-                let (calls, missing) =
-                    Box::pin(request.calls(world, &self.repetition, patience)).await?;
-                let legs = calls
-                    .into_iter()
-                    .map(|call| Leg { origin: call.origin(), call: Call::Redis(Box::new(call)) });
-                (legs.chain(missing.map(Leg::missing)).collect(), Vec::new())
+                let calls = Box::pin(request.calls(world, &self.repetition, timeout)).await?;
+                resolve_redis_calls(calls)
             }
             Action::Shell { script, to } => {
-                Box::pin(shell_legs(world, script, to, patience)).await?
+                Box::pin(resolve_script(world, script, to, timeout)).await?
             }
         };
+
         if legs.iter().any(|leg| matches!(leg.call, Call::Local(_))) {
             Box::pin(ports::point_ports_again(world)).await?;
         }
-        if patience < Duration::from_secs(5) {
-            legs.iter_mut().for_each(Leg::hurry);
+        if timeout < SHORT_TIMEOUT {
+            for leg in &mut legs {
+                leg.shorten_connect_timeout();
+            }
         }
         let target = world.stage.target().await?;
         self.watch_effect(world, &legs).await;
         self.record_receivers(world, &workloads);
-        let sending = watch::RedisPoller::until_recovery(world).during(Box::pin(self.repeated(
-            &legs,
-            target.as_ref(),
-            patience,
-        )));
+
+        let poller = watch::RedisPoller::until_recovery(world);
+        let sending = poller.during(Box::pin(self.send_rounds(&legs, target.as_ref(), timeout)));
         let mut answers = if workloads.is_empty() {
             sending.await?
         } else {
             world.stage.while_these_start(&workloads, sending).await?
         };
+
         keys::mark_unknown(world, &mut answers);
         cookies::qualify_pass(world);
-        super::stand_in::record(world, &answers, None);
+        stand_in::record(world, &answers, None);
         // A key may expire between the scan and its command.
         if matches!(self.repetition, Repetition::EachKey(_)) {
-            answers.retain(|answer| {
-                answer.value.has_parts()
-                    || answer.origin.kind.meaning().special(&answer.text) != Some(NO_SUCH_KEY)
-            });
+            answers.retain(|answer| !says_no_such_key(answer));
         }
         if answers.iter().all(|answer| answer.status.is_success()) {
             self.record_deletion(world, &legs).await?;
         }
-        if let Some(limit) = answers.iter().find(|answer| {
-            answer.status.is_silence() && answer.text.contains("Too many open files")
-        }) {
-            return Err(Failure::broken(format!(
-                "the client pod cannot open so many connections; lower their number: {}",
-                limit.text
-            )));
-        }
+        require_enough_file_descriptors(&answers)?;
         Ok(answers)
     }
 
-    /// Any command or program may turn out to be a fault. A check that repeats it begins no new
-    /// one.
+    /// Starts to watch Redis, because any command or program may turn out to be a fault. A check
+    /// that repeats the request begins no new fault.
     async fn watch_effect(&self, world: &mut World, legs: &[Leg]) {
-        let step = world
-            .stage
-            .case
-            .scenario
-            .steps
-            .get(world.step)
-            .filter(|step| Property::SendsRequest.is_of(step));
-        let what = step.map(|step| world.evidence().redactor().text(&step.value));
+        let Some(step) = world.stage.case.scenario.steps.get(world.step) else {
+            return;
+        };
         let is_for_application =
             legs.iter().any(|leg| matches!(leg.call, Call::Http(..) | Call::Tool { .. }));
-        let has_polled = matches!(&self.action, Action::Redis(request) if !matches!(request.to, Addressee::Service(_)));
-        let Some(what) = what.filter(|_| !is_for_application) else { return };
+        if !Property::SendsRequest.is_of(step) || is_for_application {
+            return;
+        }
+        let step_text = world.evidence().redactor().text(&step.value);
+
+        let has_polled = match &self.action {
+            Action::Redis(request) => !matches!(request.to, Addressee::Service(_)),
+            _ => false,
+        };
         if !has_polled {
             watch::poll_redis(world).await;
         }
-        watch::watch_redis(world, &what);
+        watch::watch_redis(world, &step_text);
     }
 
+    /// Records which workloads get the request, and whether it reads from replicas that have not
+    /// synchronised since a fault.
     fn record_receivers(&self, world: &mut World, workloads: &[ObjectKey]) {
         for workload in workloads {
             world.fault.requests.entry(workload.clone()).or_default().insert(world.step);
         }
 
-        let (Action::Redis(request), Some(run)) = (&self.action, &world.engine.run) else { return };
-        if matches!(request.to, Addressee::EachReplica | Addressee::EachRedis)
-            && !request.command.is("CONFIG INFO PING ROLE")
+        if let Action::Redis(request) = &self.action
+            && let Some(run) = &world.engine.run
+            && may_read_data_of_replicas(request)
         {
             let is_recovering = world.fault.has_hit_redis_since(0) && !run.has_lasting_fault();
             world.fault.has_read_stale_replica =
@@ -188,14 +209,18 @@ impl Request {
         }
     }
 
-    /// Records that the request, which has succeeded, has emptied a database.
+    /// If the request, which has succeeded, has emptied a database, records that.
     async fn record_deletion(&self, world: &mut World, legs: &[Leg]) -> Step {
-        let Some(Leg { call: Call::Redis(call), .. }) = legs.first() else { return Ok(()) };
+        let Some(Leg { call: Call::Redis(call), .. }) = legs.first() else {
+            return Ok(());
+        };
         let is_for_all_keys =
             matches!(&self.repetition, Repetition::EachKey(pattern) if pattern == "*");
+        let deletes_each_key = is_for_all_keys && call.command.is("DEL UNLINK");
+
         if call.command.is("FLUSHALL") {
             data::flushed(world, None);
-        } else if call.command.is("FLUSHDB") || is_for_all_keys && call.command.is("DEL UNLINK") {
+        } else if call.command.is("FLUSHDB") || deletes_each_key {
             data::flushed(world, Some(call.receiver.endpoint.db));
         } else {
             return Ok(());
@@ -203,97 +228,144 @@ impl Request {
         Box::pin(backup::save_deletion(world)).await
     }
 
-    async fn repeated(
+    /// Sends each leg as often as the repetition says: in rounds one after another, or as copies at
+    /// the same time.
+    async fn send_rounds(
         &self,
         legs: &[Leg],
         target: &dyn Target,
-        patience: Duration,
+        timeout: Duration,
     ) -> Step<Vec<Answer>> {
-        let (rounds, at_once) = match self.repetition {
+        let (rounds, copies) = match self.repetition {
             Repetition::Times(times) => (times, 1),
             Repetition::AtOnce(times) => (1, times),
+            // There is already a leg for each key.
             Repetition::EachKey(_) if matches!(self.action, Action::Redis(_)) => (1, 1),
             Repetition::EachKey(_) => {
                 return Err(Failure::broken("only a Redis command can be sent for each key"));
             }
         };
-        if rounds * at_once > MOST_PROCESSES
-            && legs
-                .iter()
-                .any(|leg| matches!(leg.call, Call::Shell(..) | Call::Local(_) | Call::Job(_)))
-        {
+        if rounds * copies > MAX_PROCESSES && legs.iter().any(Leg::starts_process) {
             return Err(Failure::broken(format!(
-                "a command or a Job can run at most {MOST_PROCESSES} times in one step"
+                "a command or a Job can run at most {MAX_PROCESSES} times in one step"
             )));
         }
-        let (began, mut answers) = (Instant::now(), Vec::<Answer>::new());
+
+        let began = Instant::now();
+        let mut answers = Vec::new();
         for round in 0..rounds {
             for leg in legs {
-                let waits = round == 0 && !matches!(leg.call, Call::Missing(_));
+                require_no_series_of_timeouts(&answers)?;
+
+                let may_wait = round == 0 && !matches!(leg.call, Call::Missing(_));
+                let deadline = if may_wait { began + timeout } else { began };
                 // Connections to Redis must be open together. Any other request waits for its own
                 // connection.
-                let (batches, size) =
-                    if matches!(leg.call, Call::Redis(_)) { (1, at_once) } else { (at_once, 1) };
-                let until = if waits { began + patience } else { began };
-                let delivered =
-                    try_join_all((0..batches).map(|_| leg.delivered(size, target, until)));
-                let timeouts = answers
-                    .iter()
-                    .rev()
-                    .take_while(|answer| answer.status.is_silence() && answer.took.as_secs() >= 1);
-                if let Some(last) =
-                    timeouts.clone().next().filter(|_| timeouts.count() >= MOST_TIMEOUTS)
-                {
-                    return Err(Failure::violated(format!(
-                        "{MOST_TIMEOUTS} requests in a row timed out: {}",
-                        last.text
-                    ))
-                    .titled(&format!("{MOST_TIMEOUTS} requests in a row timed out")));
-                }
-                answers.extend(delivered.await?.into_iter().flatten());
+                let (batches, batch_size) =
+                    if matches!(leg.call, Call::Redis(_)) { (1, copies) } else { (copies, 1) };
+                let deliveries = (0..batches).map(|_| leg.deliver(batch_size, target, deadline));
+                answers.extend(try_join_all(deliveries).await?.into_iter().flatten());
             }
         }
         Ok(answers)
     }
 }
 
-async fn shell_legs(
+fn resolve_redis_calls(redis_calls: RedisCalls) -> ResolvedRequest {
+    let mut legs = Vec::new();
+    for call in redis_calls.calls {
+        legs.push(Leg { origin: call.origin(), call: Call::Redis(Box::new(call)) });
+    }
+    legs.extend(redis_calls.missing.map(Leg::for_missing_receivers));
+    ResolvedRequest { legs, workloads: Vec::new() }
+}
+
+/// Finds the containers in which a script runs: the one in the first pod of a workload, or that of
+/// each Redis that the addressee stands for.
+async fn resolve_script(
     world: &mut World,
     script: &str,
     to: &Addressee,
-    patience: Duration,
-) -> Step<(Vec<Leg>, Vec<ObjectKey>)> {
-    let leg = |container: ContainerRef, place| Leg {
-        origin: Origin {
-            title: format!("`{script}` in {container}"),
-            place: Some(place),
-            kind: Kind::Script(script.to_owned()),
-        },
-        call: Call::Shell(container, script.to_owned()),
-    };
+    timeout: Duration,
+) -> Step<ResolvedRequest> {
     if let Addressee::Workload(name) = to {
         let set = world.stage.set()?;
-        let (workload, container) = names::workload(&set, name)?;
+        let (workload, container_name) = names::workload(&set, name)?;
         let pods = workloads::running(world, &workload).await?;
-        return Ok((
-            vec![leg(container_in(&pods[0], container), workload.object.place.clone())],
-            vec![workload.object.key()],
-        ));
+        let container = container_in(&pods[0], container_name);
+        let leg = Leg::for_script(script, container, workload.object.place.clone());
+        return Ok(ResolvedRequest { legs: vec![leg], workloads: vec![workload.object.key()] });
     }
-    let Receivers { all, missing } = receivers(world, to, patience).await?;
-    let legs = all.into_iter().map(|instance| leg(instance.container, instance.server.id.place));
-    Ok((legs.chain(missing.map(Leg::missing)).collect(), Vec::new()))
+
+    let Receivers { all: instances, missing } = receivers(world, to, timeout).await?;
+    let mut legs = Vec::new();
+    for instance in instances {
+        legs.push(Leg::for_script(script, instance.container, instance.server.id.place));
+    }
+    legs.extend(missing.map(Leg::for_missing_receivers));
+    Ok(ResolvedRequest { legs, workloads: Vec::new() })
+}
+
+fn may_read_data_of_replicas(request: &RedisRequest) -> bool {
+    matches!(request.to, Addressee::EachReplica | Addressee::EachRedis)
+        && !request.command.is("CONFIG INFO PING ROLE")
+}
+
+/// Whether the answer is a special value that means a missing key, such as the -2 of `TTL`.
+fn says_no_such_key(answer: &Answer) -> bool {
+    !answer.value.has_parts()
+        && answer.origin.kind.meaning().special(&answer.text) == Some(NO_SUCH_KEY)
+}
+
+/// Fails if a request got no answer because the client pod ran out of file descriptors.
+fn require_enough_file_descriptors(answers: &[Answer]) -> Step {
+    for answer in answers {
+        if answer.status.is_silence() && answer.text.contains("Too many open files") {
+            return Err(Failure::broken(format!(
+                "the client pod cannot open so many connections; lower their number: {}",
+                answer.text
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the last [`MAX_TIMEOUTS`] requests have all timed out.
+fn require_no_series_of_timeouts(answers: &[Answer]) -> Step {
+    let is_timeout = |answer: &&Answer| answer.status.is_silence() && answer.took.as_secs() >= 1;
+    let timeouts_in_a_row = answers.iter().rev().take_while(is_timeout).count();
+    if timeouts_in_a_row >= MAX_TIMEOUTS
+        && let Some(last) = answers.last()
+    {
+        let message = format!("{MAX_TIMEOUTS} requests in a row timed out: {}", last.text);
+        let title = format!("{MAX_TIMEOUTS} requests in a row timed out");
+        return Err(Failure::violated(message).titled(&title));
+    }
+    Ok(())
 }
 
 impl Leg {
-    fn missing(who: String) -> Self {
+    fn for_script(script: &str, container: ContainerRef, place: Place) -> Self {
+        let origin = Origin {
+            title: format!("`{script}` in {container}"),
+            place: Some(place),
+            kind: Kind::Script(script.to_owned()),
+        };
+        Self { origin, call: Call::Shell(container, script.to_owned()) }
+    }
+
+    fn for_missing_receivers(description: String) -> Self {
         Self {
             origin: Origin { title: "the request".into(), place: None, kind: Kind::Other },
-            call: Call::Missing(who),
+            call: Call::Missing(description),
         }
     }
 
-    fn hurry(&mut self) {
+    fn starts_process(&self) -> bool {
+        matches!(self.call, Call::Shell(..) | Call::Local(_) | Call::Job(_))
+    }
+
+    fn shorten_connect_timeout(&mut self) {
         match &mut self.call {
             Call::Http(_, request, _) => request.limits.connect_ms = QUICK_CONNECT_MS,
             Call::Redis(call) => call.receiver.limits.connect_ms = QUICK_CONNECT_MS,
@@ -305,77 +377,50 @@ impl Leg {
         }
     }
 
-    /// Sends it again as long as no copy gets a connection.
-    async fn delivered(
+    /// Sends the request again and again, until a copy gets a connection or the deadline passes.
+    async fn deliver(
         &self,
-        times: usize,
+        copies: usize,
         target: &dyn Target,
-        until: Instant,
+        deadline: Instant,
     ) -> Step<Vec<Answer>> {
-        poll(Duration::from_millis(20), async || {
-            let (batch, left) = (
-                self.at_once(times, target).await?,
-                until.saturating_duration_since(Instant::now()),
-            );
-            let is_over =
-                left.is_zero() || batch.iter().any(|answer| answer.status != Status::NotSent);
-            Ok(if is_over {
-                Poll::Ready(batch)
+        poll(RETRY_INTERVAL, async || {
+            let answers = self.attempt(copies, target).await?;
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            let was_sent = answers.iter().any(|answer| answer.status != Status::NotSent);
+            if was_sent || time_left.is_zero() {
+                Ok(Poll::Ready(answers))
             } else {
-                Poll::Pending(format!("a connection for {}", self.origin.title), left)
-            })
+                Ok(Poll::Pending(format!("a connection for {}", self.origin.title), time_left))
+            }
         })
         .await
     }
 
-    /// Only a Redis command is sent several `times` at once here.
-    async fn at_once(&self, times: usize, target: &dyn Target) -> Step<Vec<Answer>> {
-        let (began, origin, lossy) = (Instant::now(), &self.origin, |bytes: &[u8]| {
-            String::from_utf8_lossy(bytes).into_owned()
-        });
-        let silence = |reason: &str| {
-            origin.answer(
-                if was_not_sent(reason) { Status::NotSent } else { Status::NoAnswer },
-                reason,
-            )
-        };
+    /// Makes one attempt to send the request. Only a Redis command has several `copies` here.
+    async fn attempt(&self, copies: usize, target: &dyn Target) -> Step<Vec<Answer>> {
+        let began = Instant::now();
+        let origin = &self.origin;
+
         let answer = match &self.call {
             Call::Http(client, request, cookies) => {
                 let outgoing = cookies.add_to(request);
                 match client.http(&outgoing.request).await? {
-                    Ok(answer) => {
-                        cookies.store(outgoing, &answer);
-                        body::answer(origin, answer)
+                    Ok(response) => {
+                        cookies.store(outgoing, &response);
+                        body::answer(origin, response)
                     }
-                    Err(reason) => silence(&reason),
+                    Err(reason) => answer_for_silence(origin, &reason),
                 }
             }
             Call::Tool { client, endpoint, name, arguments } => {
-                match client.call_tool_at(endpoint, name, arguments.clone()).await? {
-                    Called::Done(content) => {
-                        origin.answer(Status::Result, &Typed::of_json(&content).text)
-                    }
-                    Called::Refused(reason) => {
-                        origin.answer(Status::Error(ErrorOrigin::Request), &reason)
-                    }
-                    Called::Unreached(reason) => silence(&reason),
-                    Called::Failed(reason) => origin.answer(Status::NoAnswer, &reason),
-                }
+                let result = client.call_tool_at(endpoint, name, arguments.clone()).await?;
+                answer_for_tool(origin, result)
             }
             Call::Shell(container, script) => {
-                let output = target
-                    .exec(container, &["sh", "-c", &(shell::prelude(script) + script)], b"")
-                    .await?;
-                match output.code {
-                    126 | 127 => {
-                        return Err(Failure::broken(format!(
-                            "{} cannot be run: {}",
-                            origin.title,
-                            shell::without_reports(&lossy(&output.stderr)).trim()
-                        )));
-                    }
-                    code => origin.output(code, &lossy(&output.stdout), &lossy(&output.stderr)),
-                }
+                let full_script = shell::prelude(script) + script;
+                let output = target.exec(container, &["sh", "-c", &full_script], b"").await?;
+                answer_for_script(origin, &output)?
             }
             Call::Local(command) => {
                 let (code, output, standard_error) = Box::pin(command.run()).await?;
@@ -383,11 +428,40 @@ impl Leg {
             }
             Call::Job(job) => {
                 let (code, log) = Box::pin(job.run(target)).await?;
-                origin.answer(super::logged_errors::status(code, &log), &log)
+                origin.answer(logged_errors::status(code, &log), &log)
             }
-            Call::Redis(call) => return call.send(times).await,
-            Call::Missing(who) => origin.answer(Status::NotSent, who),
+            Call::Redis(call) => return call.send(copies).await,
+            Call::Missing(description) => origin.answer(Status::NotSent, description),
         };
+
         Ok(vec![Answer { took: began.elapsed(), ..answer }])
     }
+}
+
+/// Returns the answer for a request that got no response. The reason shows whether it was sent.
+fn answer_for_silence(origin: &Origin, reason: &str) -> Answer {
+    let status = if was_not_sent(reason) { Status::NotSent } else { Status::NoAnswer };
+    origin.answer(status, reason)
+}
+
+fn answer_for_tool(origin: &Origin, result: Called) -> Answer {
+    match result {
+        Called::Done(content) => origin.answer(Status::Result, &Typed::of_json(&content).text),
+        Called::Refused(reason) => origin.answer(Status::Error(ErrorOrigin::Request), &reason),
+        Called::Unreached(reason) => answer_for_silence(origin, &reason),
+        Called::Failed(reason) => origin.answer(Status::NoAnswer, &reason),
+    }
+}
+
+/// Fails if the shell could not run the script at all.
+fn answer_for_script(origin: &Origin, output: &ExecOutput) -> Step<Answer> {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    if CANNOT_RUN_CODES.contains(&output.code) {
+        return Err(Failure::broken(format!(
+            "{} cannot be run: {}",
+            origin.title,
+            shell::without_reports(&stderr).trim()
+        )));
+    }
+    Ok(origin.output(output.code, &String::from_utf8_lossy(&output.stdout), &stderr))
 }

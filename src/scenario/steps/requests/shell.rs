@@ -1,9 +1,13 @@
 //! Finds the errors that a shell command hides: `redis-cli KEYS * | wc -l` counts the lines of
 //! `NOAUTH`, and exits with 0.
+//!
+//! [`prelude`] wraps each call of `redis-cli` in a small shell script, the watcher, which reports
+//! errors on standard error. [`hidden_error`] reads these reports after the command has run.
 
 use crate::{base::products::FORKS, scenario::steps::words::Command};
 
-/// How the errors of Redis begin. `redis-cli` prints them, and exits with 0.
+/// The codes with which the errors of Redis begin. `redis-cli` prints such an error, and still
+/// exits with 0.
 const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT LOADING \
                            MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOPERM NOQUORUM NOREPLICAS \
                            NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
@@ -12,10 +16,10 @@ const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECA
 const MARK: &str = "redis-conformance-saw:";
 /// Follows the mark if the container lacks the tools of the watcher.
 const UNWATCHED: &str = "unwatched";
-/// Runs its arguments, and passes on their output and their exit code. It reports to descriptor 9.
-/// 141 is a closed pipe.
+/// The watcher: runs its arguments, and passes on their output and their exit code. It writes its
+/// reports to file descriptor 9. The exit code 141 means a closed pipe, and is not reported.
 const WATCHER: &str = r#"exec 6>&1; code=$({ { { "$@"; echo $? >&7; } | tee /dev/fd/8 | LC_ALL=C sed -n -E -e "1s/^\$/MARK/p" -e "s/^(.error. |error:.|ERROR,.)?((CODES) )/MARK\2/p" >&9; } 8>&1 | cat >&6; } 7>&1); case $code in 0|141) ;; *) echo "MARK$code" >&9 ;; esac; exit $code"#;
-/// With one of these, `redis-cli` runs until `timeout` stops it.
+/// With one of these arguments, `redis-cli` runs until `timeout` stops it.
 const ENDLESS: [&str; 8] = [
     "MONITOR",
     "SUBSCRIBE",
@@ -26,10 +30,12 @@ const ENDLESS: [&str; 8] = [
     "--latency-history",
     "-r",
 ];
+/// The exit codes of a command that `timeout` has stopped.
+const TIMEOUT_CODES: [i32; 2] = [124, 143];
 /// Programs that start `redis-cli`.
 const LAUNCHERS: [&str; 4] = ["env", "kubectl", "timeout", "xargs"];
-/// What a program says on standard error if it could not do its work.
-const COMPLAINTS: [&str; 6] = [
+/// Messages on standard error which show that a program could not do its work.
+const FAILURE_MESSAGES: [&str; 6] = [
     "No such file or directory",
     ": not found",
     "command not found",
@@ -37,7 +43,7 @@ const COMPLAINTS: [&str; 6] = [
     "Could not connect",
     "curl: (",
 ];
-/// A search for one of these is a search for an error.
+/// A `grep` for one of these words is a search for an error.
 const WORDS_OF_ERRORS: [&str; 8] = [
     "allowed",
     "authentication",
@@ -49,6 +55,7 @@ const WORDS_OF_ERRORS: [&str; 8] = [
     "unknown",
 ];
 
+/// Whether the line begins with an error code of Redis.
 pub(super) fn is_error_of_redis(line: &str) -> bool {
     line.split_once(' ').is_some_and(|(first, _)| ERROR_CODES.split(' ').any(|code| code == first))
 }
@@ -58,45 +65,53 @@ fn has_pipe(script: &str) -> bool {
     script.replace("||", "").contains(['|', '`']) || script.contains("$(")
 }
 
+/// Whether the script may hide an error of `redis-cli`, and the watcher would not disturb it.
 fn needs_watcher(script: &str) -> bool {
-    let discards_output = script.replace("2>", "").contains('>') && !script.contains("||");
     // A job in the background would keep descriptor 9 open, and `command -v` would print the alias.
-    let would_change = script.replace("&&", "").replace(">&", "").replace("&>", "").contains('&')
-        || script.contains("command -v");
+    let has_background_job =
+        script.replace("&&", "").replace(">&", "").replace("&>", "").contains('&');
+    let would_be_disturbed = has_background_job || script.contains("command -v");
     let expects_failure = ["until ", "while !", "PONG"].iter().any(|word| script.contains(word));
-    let may_hide = has_pipe(script) || discards_output;
-    Command::has_cli(script) && may_hide && !(would_change || expects_failure)
+    if !Command::has_cli(script) || would_be_disturbed || expects_failure {
+        return false;
+    }
+
+    let discards_output = script.replace("2>", "").contains('>') && !script.contains("||");
+    has_pipe(script) || discards_output
 }
 
+/// Whether the script calls `redis-cli` without the watcher. An alias does not apply to a path.
 fn escapes_watcher(script: &str) -> bool {
     let is_called_by_path = FORKS.iter().any(|fork| script.contains(&format!("/{fork}-cli ")));
     Command::has_cli(script) && (is_called_by_path || !needs_watcher(script))
 }
 
 /// Whether a pipe or `$(…)` would have given this output for an error too.
-fn may_be_of_an_error(script: &str, output: &str) -> bool {
-    let is_count_of_error = script.contains("wc ") && ["1", "2"].contains(&output.trim());
-    let last_search = script.rsplit('|').next().unwrap_or(script);
-    let awaits_success = words(last_search).any(|word| ["PONG", "OK", "done"].contains(&word));
-    has_pipe(script) && !awaits_success && (is_count_of_error || ["", "0"].contains(&output.trim()))
+fn could_come_from_error(script: &str, output: &str) -> bool {
+    let last_command = script.rsplit('|').next().unwrap_or(script);
+    let awaits_success = words(last_command).any(|word| ["PONG", "OK", "done"].contains(&word));
+    if !has_pipe(script) || awaits_success {
+        return false;
+    }
+
+    let may_count_error = script.contains("wc ") && ["1", "2"].contains(&output.trim());
+    may_count_error || is_empty_or_zero(output)
 }
 
-/// The line to run before the script, which puts the watcher around each call of `redis-cli`. It is
-/// empty if none is needed.
+fn is_empty_or_zero(output: &str) -> bool {
+    ["", "0"].contains(&output.trim())
+}
+
+/// Returns the line to run before the script, which puts the watcher around each call of
+/// `redis-cli`. The line is empty if no watcher is needed.
 pub(super) fn prelude(script: &str) -> String {
     if !needs_watcher(script) {
         return String::new();
     }
+
     let watcher = WATCHER.replace("MARK", MARK).replace("CODES", &ERROR_CODES.replace(' ', "|"));
-    let mut programs = Vec::from(FORKS.map(|fork| format!("{fork}-cli")));
-    for command in script.split(['|', ';', '&']).filter(|command| Command::has_cli(command)) {
-        programs.extend(
-            LAUNCHERS.into_iter().filter(|launcher| command.contains(launcher)).map(String::from),
-        );
-    }
-    programs.retain(|program| script.contains(program));
-    // In dash, the name of a function cannot have a hyphen.
-    let aliases: Vec<String> = programs
+    // Aliases, because in dash the name of a function cannot have a hyphen.
+    let aliases: Vec<String> = programs_to_watch(script)
         .iter()
         .map(|program| format!("{program}='sh -c \"$_watcher\" sh {program}'"))
         .collect();
@@ -109,42 +124,71 @@ pub(super) fn prelude(script: &str) -> String {
     )
 }
 
-/// What the script itself wrote to standard error.
+/// Returns the clients that the script names, such as `redis-cli`, and the programs that start
+/// them.
+fn programs_to_watch(script: &str) -> Vec<String> {
+    let mut programs = Vec::from(FORKS.map(|fork| format!("{fork}-cli")));
+    programs.retain(|program| script.contains(program));
+
+    for command in script.split(['|', ';', '&']).filter(|command| Command::has_cli(command)) {
+        let launchers = LAUNCHERS.into_iter().filter(|launcher| command.contains(launcher));
+        programs.extend(launchers.map(String::from));
+    }
+    programs
+}
+
+/// Removes the watcher's reports from standard error, which leaves the script's own output.
 pub(super) fn without_reports(standard_error: &str) -> String {
     standard_error.split_inclusive('\n').filter_map(|line| line.split(MARK).next()).collect()
 }
 
-/// Why the output and the exit code do not answer the question, with the remedy.
+/// Returns why the output and the exit code of a script cannot be trusted, with the remedy. `None`
+/// if no part of the script has failed unnoticed.
 pub(super) fn hidden_error(
     script: &str,
     code: i32,
     output: &str,
     standard_error: &str,
 ) -> Option<String> {
-    let unwatched = escapes_watcher(script).then_some(UNWATCHED);
-    let mut reports =
-        standard_error.lines().filter_map(|line| Some(line.split_once(MARK)?.1)).chain(unwatched);
-    if let Some(problem) = reports.find_map(|report| problem_of(report, script, code, output)) {
-        return Some(format!("{problem}; correct the command, or write: \"…\" is sent to Redis"));
+    let mut reports: Vec<&str> = standard_error.lines().filter_map(report_in_line).collect();
+    if escapes_watcher(script) {
+        reports.push(UNWATCHED);
     }
-    // For `ls`, a missing file is an answer.
-    let mut lines = standard_error
-        .lines()
-        .filter(|line| line.starts_with("grep:") || has_pipe(script) && !line.starts_with("ls:"));
-    let complaint =
-        lines.find(|line| COMPLAINTS.iter().any(|complaint| line.contains(complaint)))?;
-    let is_empty = ["", "0"].contains(&output.trim());
-    is_empty.then(|| {
-        format!(
-            "a part of the command failed with `{complaint}`; correct it, or add 2>/dev/null if \
-             that is meant"
-        )
-    })
+    for report in reports {
+        if let Some(problem) = problem_in_report(report, script, code, output) {
+            return Some(format!(
+                "{problem}; correct the command, or write: \"…\" is sent to Redis"
+            ));
+        }
+    }
+
+    if !is_empty_or_zero(output) {
+        return None;
+    }
+    let failure = standard_error.lines().find(|line| is_hidden_failure(line, script))?;
+    Some(format!(
+        "a part of the command failed with `{failure}`; correct it, or add 2>/dev/null if that is \
+         meant"
+    ))
 }
 
-fn problem_of(report: &str, script: &str, code: i32, output: &str) -> Option<String> {
+/// Returns the watcher's report in a line of standard error, without the mark.
+fn report_in_line(line: &str) -> Option<&str> {
+    line.split_once(MARK).map(|(_, report)| report)
+}
+
+/// Whether a line of standard error shows that `grep`, or a program in a pipe, has failed.
+fn is_hidden_failure(line: &str, script: &str) -> bool {
+    // For `ls`, a missing file is an answer.
+    let may_be_hidden = line.starts_with("grep:") || (has_pipe(script) && !line.starts_with("ls:"));
+    may_be_hidden && FAILURE_MESSAGES.iter().any(|message| line.contains(message))
+}
+
+/// Describes the problem that one report of the watcher shows. `None` if the script does not hide
+/// it.
+fn problem_in_report(report: &str, script: &str, code: i32, output: &str) -> Option<String> {
     if report == UNWATCHED {
-        return may_be_of_an_error(script, output).then(|| {
+        return could_come_from_error(script, output).then(|| {
             "the command may hide an error of redis-cli, which cannot be watched here".into()
         });
     }
@@ -153,35 +197,46 @@ fn problem_of(report: &str, script: &str, code: i32, output: &str) -> Option<Str
         return is_miscounted
             .then(|| "redis-cli prints an empty reply as one line, which wc has counted".into());
     }
-    if let Ok(own_code) = report.parse::<i32>() {
-        let is_passed_on = own_code == code && !script.contains('|');
-        let is_endless = words(script)
-            .any(|word| ENDLESS.iter().any(|endless| endless.eq_ignore_ascii_case(word)));
-        let is_stopped =
-            is_endless && script.contains("timeout ") && [124, 143].contains(&own_code);
-        if is_passed_on || is_stopped {
-            return None;
-        }
-        let is_hidden = has_pipe(script)
-            && !script.contains("$?")
-            && !looks_for(script, "could connect connection refused");
-        return is_hidden
+    if let Ok(cli_code) = report.parse::<i32>() {
+        return hides_exit_code(script, code, cli_code)
             .then(|| format!("redis-cli ended with exit code {report}, which the command hides"));
     }
-    let is_hidden = !output.contains(report.trim()) && !looks_for(script, report);
+
+    let is_hidden = !output.contains(report.trim()) && !searches_for(script, report);
     is_hidden.then(|| format!("redis-cli printed `{report}`, which the command hides"))
 }
 
-/// Whether the script searches for `OK`, or for this error.
-fn looks_for(script: &str, error: &str) -> bool {
+/// Whether a script that has ended with `script_code` hides that `redis-cli` failed with
+/// `cli_code`.
+fn hides_exit_code(script: &str, script_code: i32, cli_code: i32) -> bool {
+    let is_passed_on = cli_code == script_code && !script.contains('|');
+    let is_endless = words(script).any(is_endless_argument);
+    let is_stopped_on_purpose =
+        is_endless && script.contains("timeout ") && TIMEOUT_CODES.contains(&cli_code);
+    if is_passed_on || is_stopped_on_purpose {
+        return false;
+    }
+
+    let checks_failure =
+        script.contains("$?") || searches_for(script, "could connect connection refused");
+    has_pipe(script) && !checks_failure
+}
+
+fn is_endless_argument(word: &str) -> bool {
+    ENDLESS.iter().any(|endless| endless.eq_ignore_ascii_case(word))
+}
+
+/// Whether the script runs `grep` for `OK`, or for this error.
+fn searches_for(script: &str, error: &str) -> bool {
     let patterns = script.split("grep ").skip(1).filter_map(|rest| rest.split(" | ").next());
     patterns.flat_map(words).any(|word| word == "OK" || names_error(word, error))
 }
 
+/// Whether the word is typical of errors, and occurs in this error.
 fn names_error(word: &str, error: &str) -> bool {
-    let is_of_errors =
+    let is_error_word =
         ERROR_CODES.split(' ').chain(WORDS_OF_ERRORS).any(|known| known.eq_ignore_ascii_case(word));
-    is_of_errors && error.to_lowercase().contains(&word.to_lowercase())
+    is_error_word && error.to_lowercase().contains(&word.to_lowercase())
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

@@ -1,28 +1,44 @@
-//! Tells a mistyped name from another name, so that a mistake does not pass for an absence.
+//! Recognizes a mistyped name, so that a typo in a step does not pass for an absence.
 
-/// Whether the names differ at most in capitals, dashes, underscores and one slip of the hand.
-pub(super) fn is_alike(one: &str, other: &str) -> bool {
-    // `redis-ro` is not `redis-rw`.
-    let has_other_abbreviation = one
-        .split(['-', '_'])
-        .zip(other.split(['-', '_']))
-        .any(|(left, right)| left.len().max(right.len()) <= 2 && !left.eq_ignore_ascii_case(right));
-    let one = bare(one);
-    let other = bare(other);
-    let has_same_digits = one.matches(char::is_numeric).eq(other.matches(char::is_numeric));
-    // Another letter makes another short word: `card` and `cart`.
-    let has_other_letter = strsim::hamming(&one, &other) == Ok(1);
-    let is_long_enough = one.len().max(other.len()) >= if has_other_letter { 6 } else { 4 };
-    let may_be_slip = has_same_digits && is_long_enough && !has_other_abbreviation;
-    one == other || may_be_slip && strsim::osa_distance(&one, &other) == 1
+/// Shorter names must be equal: they are too easily one edit away from another word.
+const MIN_LENGTH: usize = 4;
+/// The same if the edit replaces a letter, which often makes another word: `card` and `cart`.
+const MIN_LENGTH_FOR_REPLACED_LETTER: usize = 6;
+
+/// Whether the names differ at most in capitals, dashes, underscores and one typo.
+pub(super) fn is_alike(left: &str, right: &str) -> bool {
+    let has_other_abbreviation = differs_in_abbreviation(left, right);
+    let left = normalize(left);
+    let right = normalize(right);
+    if left == right {
+        return true;
+    }
+
+    let has_same_digits = left.matches(char::is_numeric).eq(right.matches(char::is_numeric));
+    if has_other_abbreviation || !has_same_digits {
+        return false;
+    }
+
+    let has_replaced_letter = strsim::hamming(&left, &right) == Ok(1);
+    let min_length = if has_replaced_letter { MIN_LENGTH_FOR_REPLACED_LETTER } else { MIN_LENGTH };
+    left.len().max(right.len()) >= min_length && strsim::osa_distance(&left, &right) == 1
 }
 
-fn bare(name: &str) -> String {
+/// Whether the names differ in a word of at most two letters: `redis-ro` is not `redis-rw`.
+fn differs_in_abbreviation(left: &str, right: &str) -> bool {
+    let mut word_pairs = left.split(['-', '_']).zip(right.split(['-', '_']));
+    word_pairs.any(|(left_word, right_word)| {
+        let is_abbreviation = left_word.len().max(right_word.len()) <= 2;
+        is_abbreviation && !left_word.eq_ignore_ascii_case(right_word)
+    })
+}
+
+fn normalize(name: &str) -> String {
     name.to_lowercase().replace(['-', '_'], "")
 }
 
-/// The reason to doubt a name that is not among these.
+/// For a name that is not among `names`, returns a message if it looks like a typo of one of them.
 pub(super) fn doubt<'n>(name: &str, names: impl IntoIterator<Item = &'n str>) -> Option<String> {
-    let similar = names.into_iter().find(|own| is_alike(own, name))?;
+    let similar = names.into_iter().find(|existing| is_alike(existing, name))?;
     Some(format!("there is {similar}, so {name} may be mistyped; correct the name"))
 }

@@ -1,8 +1,11 @@
-//! Records the answers that a stand-in cannot give for its image: those that depend on its version,
-//! its modules or the kernel.
+//! Records an assumption for each answer that a stand-in cannot give on behalf of its image: one
+//! that depends on the version, the modules or the kernel.
+//!
+//! A stand-in is a program of this machine that runs instead of the image of Redis. The effect of
+//! an assumption says how far the verdict of the scenario still counts.
 
 use super::{
-    answer::{Answer, Kind as Request},
+    answer::{Answer, Kind as RequestKind},
     question::{Question, Version},
     typed::NIL,
 };
@@ -16,141 +19,160 @@ use crate::{
     },
 };
 
-/// The image of Redis, for which programs of this machine run.
-struct StandIn {
-    written: String,
+/// The image of Redis that a stand-in replaces, and the known differences between the two.
+struct ReplacedImage {
+    /// The image as the manifests write it.
+    name: String,
     image: ImageRef,
-    is_other_version: bool,
-    may_be_later: bool,
+    /// Whether the stand-in has another version than the image.
+    runs_other_version: bool,
+    /// Whether the stand-in may have a later version than the image.
+    may_run_later_version: bool,
     /// The settings that are on in the manifests, and that the stand-in may run without.
     turned_off: Vec<String>,
 }
 
-impl StandIn {
-    fn of(stage: &Stage) -> Option<Self> {
+impl ReplacedImage {
+    /// Returns `None` unless Redis runs as a stand-in.
+    fn find(stage: &Stage) -> Option<Self> {
         let server = stage.redis().ok()?.role.server;
         let id = server.id;
-        let written = stage
-            .set()
-            .ok()?
-            .get(&id.workload)?
-            .str_at(&format!("{}/image", id.pointer))?
-            .to_owned();
-        let applied = stage
-            .applied()
-            .ok()
-            .filter(|applied| assumed::is_stand_in(stage, applied, &written))?;
+        let set = stage.set().ok()?;
+        let name = set.get(&id.workload)?.str_at(&format!("{}/image", id.pointer))?.to_owned();
+        let applied = stage.applied().ok()?;
+        if !assumed::is_stand_in(stage, applied, &name) {
+            return None;
+        }
 
         let records = applied.assumed.iter().filter(|record| record.kind == Kind::StandIn);
         let mut turned_off: Vec<String> = records.map(|record| record.subject.clone()).collect();
-        if id.image.major().is_some_and(|major| major < 7)
-            && server.config.is_on("protected-mode", false)
-        {
+        let is_before_version_7 = id.image.major().is_some_and(|major| major < 7);
+        if is_before_version_7 && server.config.is_on("protected-mode", false) {
             turned_off.push("protected-mode".to_owned());
         }
+
         Some(Self {
             turned_off,
-            is_other_version: applied.other_version(&written).is_some(),
-            may_be_later: applied.may_run_later_version(&written),
-            written,
+            runs_other_version: applied.other_version(&name).is_some(),
+            may_run_later_version: applied.may_run_later_version(&name),
+            name,
             image: id.image,
         })
     }
 
-    fn record(&self, effect: Effect, difference: &str) -> Assumption {
+    /// Builds an assumption. `difference` continues the sentence "the stand-in for IMAGE …".
+    fn assumption(&self, effect: Effect, difference: &str) -> Assumption {
         let remedy =
             "run with access to the registry, or name a program under `images:` in the config file";
-        let text = format!("the stand-in for {} {difference}; {remedy}", self.written);
+        let text = format!("the stand-in for {} {difference}; {remedy}", self.name);
         let topic = if effect == Effect::Hinders { Topic::Version } else { Topic::Any };
-        Assumption::new(Kind::StandIn, effect, &self.written, text).about(topic)
+        Assumption::new(Kind::StandIn, effect, &self.name, text).about(topic)
     }
 
-    fn of_answer(&self, answer: &Answer) -> Option<Assumption> {
-        let command = answer.origin.kind.command();
-        if let Some(name) = unknown_name(&answer.text) {
-            return self.image.may_add_command(&name, Command::is_name(&name)).then(|| {
-                self.record(Effect::Decides, &format!("lacks {name}, which the image may have"))
-            });
+    /// Returns an assumption if the image might have answered differently.
+    fn assumption_for_answer(&self, answer: &Answer) -> Option<Assumption> {
+        if let Some(name) = unknown_command_name(&answer.text) {
+            if !self.image.may_add_command(&name, Command::is_name(&name)) {
+                return None;
+            }
+            let difference = format!("lacks {name}, which the image may have");
+            return Some(self.assumption(Effect::Decides, &difference));
         }
-        if let Some(setting) =
-            answer.origin.kind.setting().filter(|setting| self.image.may_add_setting(setting))
-        {
-            return (["", NIL].contains(&answer.text.as_str()) || answer.status.is_error())
-                .then(|| self.record(Effect::Decides, &format!("lacks {setting}")));
+
+        if let Some(setting) = answer.origin.kind.setting() {
+            if self.image.may_add_setting(&setting) {
+                let is_unknown =
+                    ["", NIL].contains(&answer.text.as_str()) || answer.status.is_error();
+                return is_unknown
+                    .then(|| self.assumption(Effect::Decides, &format!("lacks {setting}")));
+            }
+            if self.turned_off.contains(&setting) && !answer.text.contains("yes") {
+                return Some(self.assumption(Effect::Decides, &format!("runs without {setting}")));
+            }
         }
-        if let Some(setting) =
-            answer.origin.kind.setting().filter(|setting| self.turned_off.contains(setting))
-            && !answer.text.contains("yes")
-        {
-            return Some(self.record(Effect::Decides, &format!("runs without {setting}")));
-        }
-        let command = command?;
+
+        let command = answer.origin.kind.command()?;
+        self.assumption_for_command(&command, answer)
+    }
+
+    fn assumption_for_command(&self, command: &Command, answer: &Answer) -> Option<Assumption> {
         if self.image.lacks_command(&command.name()) {
-            return Some(self.record(
-                Effect::Decides,
-                &format!("has {}, which the image lacks", command.name()),
-            ));
+            let difference = format!("has {}, which the image lacks", command.name());
+            return Some(self.assumption(Effect::Decides, &difference));
         }
         if command.is("MODULE|LIST") && self.image.has_modules() {
-            return Some(self.record(Effect::Decides, "lacks the modules of the image"));
+            return Some(self.assumption(Effect::Decides, "lacks the modules of the image"));
         }
-        let may_be_new_option =
-            answer.text.starts_with("ERR syntax error") && self.is_other_version;
-        may_be_new_option.then(|| {
-            self.record(
-                Effect::Hinders,
-                "has another version, which may lack an option of this command",
-            )
-        })
+        if answer.text.starts_with("ERR syntax error") && self.runs_other_version {
+            let difference = "has another version, which may lack an option of this command";
+            return Some(self.assumption(Effect::Hinders, difference));
+        }
+        None
     }
 
-    /// A pass counts only if it is true of each version that the tag can stand for.
-    fn of_version(&self, asked: Version) -> Assumption {
+    /// Returns the assumption for a check of the version. A pass counts only if it is true of each
+    /// version that the tag can stand for.
+    fn assumption_for_version(&self, asked: Version) -> Assumption {
         let tag = self.image.tag.as_deref().unwrap_or_default();
-        let is_shown_by_tag = !self.is_other_version
-            && asked.numbers <= Version::numbers_in(tag.split('-').next().unwrap_or_default());
-        let holds_for_image = is_shown_by_tag || asked.is_minimum && !self.may_be_later;
-        self.record(
-            if holds_for_image { Effect::Hinders } else { Effect::Decides },
-            "reports its own version",
-        )
+        let numbers_in_tag = Version::numbers_in(tag.split('-').next().unwrap_or_default());
+        let is_shown_by_tag = !self.runs_other_version && asked.numbers <= numbers_in_tag;
+        let minimum_holds_for_image = asked.is_minimum && !self.may_run_later_version;
+
+        let pass_counts = is_shown_by_tag || minimum_holds_for_image;
+        let effect = if pass_counts { Effect::Hinders } else { Effect::Decides };
+        self.assumption(effect, "reports its own version")
     }
 }
 
-/// The command or subcommand that an error of Redis calls unknown, in capitals.
-fn unknown_name(text: &str) -> Option<String> {
+/// Returns the command or subcommand that an error of Redis calls unknown, in capitals.
+fn unknown_command_name(text: &str) -> Option<String> {
     let (_, rest) = text
         .split_once("ERR unknown command ")
         .or_else(|| text.split_once("ERR unknown subcommand "))?;
     Some(rest.split(['\'', '`']).nth(1)?.to_uppercase())
 }
 
-/// Call it for the step that gets these answers, and for each step that checks them.
+/// Records the assumptions on which these answers depend. Call it for the step that gets the
+/// answers, and for each step that checks them.
 pub(super) fn record(world: &mut World, answers: &[Answer], check: Option<&Check>) {
-    let is_of_server = |answer: &&Answer| {
-        matches!(
-            answer.origin.kind,
-            Request::Command(_) | Request::Script(_) | Request::Setting(_) | Request::Log
-        )
+    let answers: Vec<&Answer> = answers.iter().filter(|answer| is_from_server(answer)).collect();
+    let Some(first) = answers.first() else {
+        return;
     };
-    let answers: Vec<&Answer> = answers.iter().filter(is_of_server).collect();
-    let Some(first) = answers.first() else { return };
+
     let question = Question::of(&first.origin.kind, check);
     if question.is_about_kernel() {
         world.stage.assumed.touch(Topic::Kernel);
     }
-    if answers
-        .iter()
-        .any(|answer| matches!(answer.origin.kind, Request::Script(_)) && answer.status.is_error())
-    {
+    if answers.iter().any(|answer| is_failed_script(answer)) {
         world.stage.assumed.touch(Topic::MissingFile);
     }
-    let Some(stand_in) = StandIn::of(&world.stage) else { return };
-    let mut records: Vec<Assumption> =
-        answers.iter().filter_map(|answer| stand_in.of_answer(answer)).collect();
-    records.extend(question.version(&first.text).map(|asked| stand_in.of_version(asked)));
-    if !records.is_empty() {
+
+    let Some(image) = ReplacedImage::find(&world.stage) else {
+        return;
+    };
+    let mut assumptions: Vec<Assumption> =
+        answers.iter().filter_map(|answer| image.assumption_for_answer(answer)).collect();
+    if let Some(asked) = question.version(&first.text) {
+        assumptions.push(image.assumption_for_version(asked));
+    }
+    if !assumptions.is_empty() {
         world.stage.assumed.touch(Topic::Version);
     }
-    world.stage.assumed.extend(records);
+    world.stage.assumed.extend(assumptions);
+}
+
+/// Whether the answer may come from Redis or its container, and not from a file or an application.
+fn is_from_server(answer: &Answer) -> bool {
+    matches!(
+        answer.origin.kind,
+        RequestKind::Command(_)
+            | RequestKind::Script(_)
+            | RequestKind::Setting(_)
+            | RequestKind::Log
+    )
+}
+
+fn is_failed_script(answer: &Answer) -> bool {
+    matches!(answer.origin.kind, RequestKind::Script(_)) && answer.status.is_error()
 }

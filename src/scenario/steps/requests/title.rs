@@ -1,4 +1,7 @@
 //! Makes the title of a failed check: what was asked, what came back, and what was expected.
+//!
+//! [`Failure::titled`] ignores a text that cannot stand as a title, for example one that is too
+//! long. So the functions here offer several titles, the most exact one last.
 
 use super::{
     answer::{Answer, Kind, Status, shown},
@@ -15,15 +18,16 @@ use crate::{
     },
 };
 
-/// A longer value would hide the rest of the title.
+/// The maximum number of characters of a quoted value. A longer one would hide the rest of the
+/// title.
 const LONGEST_VALUE: usize = 32;
 /// The kinds of objects whose text a message may quote.
 pub(super) const WITHOUT_SECRETS: [&str; 4] =
     ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
 
-/// The failure with the most exact title that fits.
+/// Gives the failure of a check the most exact title that fits.
 pub(super) fn of_check(
-    failure: Failure,
+    mut failure: Failure,
     check: &Check,
     answer: &Answer,
     seen: Option<&Seen>,
@@ -38,51 +42,53 @@ pub(super) fn of_check(
         return of_status(failure, answer, &wanted(check));
     }
 
-    let value = seen.and_then(|seen| shown_value(answer, seen, redactor));
-    let mut failure = failure;
-    // The value says more than the long name.
-    for value in [None, value.as_deref()] {
-        for name in [format!("the {}", short_name(answer)), name(answer)] {
-            let thing = part_of(&check.looks_at(), &answer.origin.kind, &name);
-            failure =
-                failure.titled(&format!("{thing} {}", difference(check, seen.is_some(), value)));
+    let actual_value = seen.and_then(|seen| quotable_value(answer, seen, redactor));
+    // The value says more than the full name, so the titles with a value come last.
+    for value in [None, actual_value.as_deref()] {
+        let difference = describe_difference(check, seen.is_some(), value);
+        for name in [format!("the {}", short_name(answer)), full_name(answer)] {
+            let subject = describe_part(&check.looks_at(), &answer.origin.kind, &name);
+            failure = failure.titled(&format!("{subject} {difference}"));
         }
     }
     failure
 }
 
-/// The same for a request that ended in another way than `expected`.
+/// Gives a title to the failure of a request that ended in another way than `expected`.
 pub(super) fn of_status(failure: Failure, answer: &Answer, expected: &str) -> Failure {
     let ending = match answer.status {
         Status::Http(status) => format!("returns status {status}"),
         Status::Exit(code) => format!("exits with {code}"),
         Status::Result if expected == "a success" => "is declined".to_owned(),
         Status::Result => "succeeds".to_owned(),
-        Status::Error(_) | Status::PrintedError(_) => {
-            error_code(answer).map_or("fails".to_owned(), |code| format!("fails with {code}"))
-        }
+        Status::Error(_) | Status::PrintedError(_) => match error_code(answer) {
+            Some(code) => format!("fails with {code}"),
+            None => "fails".to_owned(),
+        },
         Status::NoAnswer | Status::NotSent => "gets no answer".to_owned(),
     };
-    let titled = failure.titled(&format!("the {} {ending}", short_name(answer)));
-    titled
-        .titled(&format!("{} {ending}", name(answer)))
-        .titled(&format!("{} {ending}, expected {expected}", name(answer)))
+
+    let name = full_name(answer);
+    failure
+        .titled(&format!("the {} {ending}", short_name(answer)))
+        .titled(&format!("{name} {ending}"))
+        .titled(&format!("{name} {ending}, expected {expected}"))
 }
 
-/// `NOAUTH`.
+/// Returns the code with which an error of Redis begins, such as `NOAUTH`.
 fn error_code(answer: &Answer) -> Option<&str> {
     let word = answer.text.split_whitespace().next()?;
     word.chars().all(|letter| letter.is_ascii_uppercase()).then_some(word)
 }
 
-fn name(answer: &Answer) -> String {
+fn full_name(answer: &Answer) -> String {
     match &answer.origin.kind {
         Kind::Command(command) => format!("`{command}`"),
         _ => answer.origin.title.clone(),
     }
 }
 
-/// For a name that is too long or has a path.
+/// Returns a name for the request, for when its full name is too long or has a path.
 fn short_name(answer: &Answer) -> String {
     match &answer.origin.kind {
         Kind::Command(command) => format!("command {}", command.name()),
@@ -95,7 +101,8 @@ fn short_name(answer: &Answer) -> String {
     }
 }
 
-fn part_of(part: &Part, kind: &Kind, name: &str) -> String {
+/// Names the part that the check compares, such as `the length of the answer to NAME`.
+fn describe_part(part: &Part, kind: &Kind, name: &str) -> String {
     let is_request = matches!(kind, Kind::Command(_) | Kind::Script(_) | Kind::Other);
     let whole = if is_request { format!("the answer to {name}") } else { name.to_owned() };
     match part {
@@ -108,7 +115,8 @@ fn part_of(part: &Part, kind: &Kind, name: &str) -> String {
     }
 }
 
-/// The last two names of a JSON pointer: `limits.cpu`.
+/// Shortens a JSON pointer to its last two names, such as `limits.cpu`. Indexes are left out,
+/// unless the pointer has nothing else.
 fn field_name(field: &str) -> String {
     let names: Vec<&str> = field
         .split('/')
@@ -120,15 +128,15 @@ fn field_name(field: &str) -> String {
     names[names.len().saturating_sub(2)..].join(".").replace("~1", "/")
 }
 
-/// `None` for a value that is long or may be a secret.
-fn shown_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<String> {
+/// Returns the value as a title may quote it, or `None` if it is long or may be a secret.
+fn quotable_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<String> {
     let kind = &answer.origin.kind;
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret")
         || mentions(&seen.name, ANY);
-    let is_quotable =
+    let is_harmless_object =
         kind.document().is_some_and(|object| WITHOUT_SECRETS.contains(&object.kind()));
-    let may_hide_secret = is_secret || seen.value.has_parts() && !is_quotable;
-    if may_hide_secret || matches!(kind, Kind::File(_) | Kind::Log) {
+    let may_contain_secret = seen.value.has_parts() && !is_harmless_object;
+    if is_secret || may_contain_secret || matches!(kind, Kind::File(_) | Kind::Log) {
         return None;
     }
 
@@ -136,15 +144,15 @@ fn shown_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<Stri
     if text.chars().count() > LONGEST_VALUE {
         return None;
     }
-    Some(if matches!(kind, Kind::Setting(_)) {
-        format!("{:?}", redactor.text(&answer.text))
-    } else {
-        text
-    })
+    if matches!(kind, Kind::Setting(_)) {
+        return Some(format!("{:?}", redactor.text(&answer.text)));
+    }
+    Some(text)
 }
 
-/// `is 3, expected at most 2`.
-fn difference(check: &Check, is_present: bool, value: Option<&str>) -> String {
+/// Returns the second half of a title, such as `is 3, expected at most 2`. `value` is the actual
+/// value, if the title may quote it.
+fn describe_difference(check: &Check, is_present: bool, value: Option<&str>) -> String {
     match (&check.comparison, value) {
         (Comparison::Absent, None) => "exists, expected none".to_owned(),
         (Comparison::Absent, Some(value)) => format!("is {value}, expected none"),
@@ -161,7 +169,7 @@ fn difference(check: &Check, is_present: bool, value: Option<&str>) -> String {
     }
 }
 
-/// What a check expects, without its field.
+/// Describes the expectation of a check without its field, such as `at most 2`.
 pub(super) fn wanted(check: &Check) -> String {
     let is_reading = matches!(check.subject, Subject::Reading(_));
     let noun = if is_reading || check.part != Part::Whole { "a text" } else { "an answer" };

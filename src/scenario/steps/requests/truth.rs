@@ -1,6 +1,9 @@
-//! Whether an answer fits a comparison. There are more outcomes than yes and no, because a denial
-//! needs more than a failed search.
+//! The result of comparing an answer with an expectation.
+//!
+//! There are more results than yes and no, because a denial such as `does not contain` needs more
+//! than a failed search: the search must have been able to succeed.
 
+/// Whether an answer fits a comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Truth {
     Yes,
@@ -8,9 +11,9 @@ pub(super) enum Truth {
     /// The comparison is false, and so is its denial: only some items match, or a `TTL` is -1.
     Neither,
     /// The comparison is false, but it could hardly have been true, so its denial proves nothing.
-    /// With the reason and the remedy.
+    /// The text gives the reason and the remedy.
     Vacuous(String),
-    /// It cannot be told. With the reason and the remedy.
+    /// The comparison cannot be decided. The text gives the reason and the remedy.
     Unknown(String),
 }
 
@@ -29,6 +32,7 @@ impl Truth {
         Self::Unknown(why.into())
     }
 
+    /// Returns the result of the opposite comparison.
     pub(super) fn denied(self) -> Self {
         match self {
             Self::Yes => Self::No,
@@ -38,12 +42,13 @@ impl Truth {
         }
     }
 
-    /// For several values, each of which must fit the comparison, or its denial.
-    pub(super) fn of_each(all: impl IntoIterator<Item = Self>) -> Self {
-        all.into_iter().reduce(Self::with).unwrap_or(Self::No)
+    /// Combines the results for several values, each of which must fit the comparison, or its
+    /// denial. Without any value the result is `No`.
+    pub(super) fn of_each(results: impl IntoIterator<Item = Self>) -> Self {
+        results.into_iter().reduce(Self::combine).unwrap_or(Self::No)
     }
 
-    fn with(self, other: Self) -> Self {
+    fn combine(self, other: Self) -> Self {
         match (self, other) {
             (Self::Neither, _) | (_, Self::Neither) => Self::Neither,
             (Self::Unknown(why), _) | (_, Self::Unknown(why)) => Self::Unknown(why),

@@ -1,24 +1,29 @@
-//! The value of an answer with its type.
+//! The value of an answer with its type. Replies of Redis, JSON and plain output are all converted
+//! to this one form, so that a check can compare them in the same way.
 
 use crate::{
     scenario::steps::words::Layout,
     survival::traffic::{Tree, Value},
 };
-use serde_json::Value as Json;
+use serde_json::{Map, Value as Json};
 
+/// The text of a nil reply, as `redis-cli` prints it.
 pub(super) const NIL: &str = "(nil)";
 
+/// A value with its type and its text.
 #[derive(Clone, Debug)]
 pub(super) struct Typed {
     pub(super) shape: Shape,
-    /// As messages show it. Redis's lists have spaces between their items.
+    /// The value as messages show it. The items of a Redis list are separated by spaces.
     pub(super) text: String,
-    /// Another text that is equal to it, such as a setting with its name in front.
+    /// Another text that counts as equal to the value, such as a setting with its name in front.
     pub(super) alias: Option<String>,
 }
 
+/// The type of a value, with its items or fields if it has any.
 #[derive(Clone, Debug)]
 pub(super) enum Shape {
+    /// Nil in Redis, or null in JSON.
     Nothing,
     /// `true` or `false`. A flag of Redis is a text or a number whose meaning has choices.
     Flag,
@@ -39,15 +44,14 @@ impl Typed {
         Self::new(Shape::Text, text)
     }
 
-    /// A value that Redis reports as text although it may be a number.
+    /// Converts a value that Redis reports as text although it may be a number.
     pub(super) fn reported(text: &str) -> Self {
-        Self::new(
-            if text.parse::<f64>().is_ok_and(f64::is_finite) { Shape::Number } else { Shape::Text },
-            text,
-        )
+        let is_number = text.parse::<f64>().is_ok_and(f64::is_finite);
+        Self::new(if is_number { Shape::Number } else { Shape::Text }, text)
     }
 
-    /// A body or an output, which has the type of its JSON unless that is a scalar.
+    /// Converts an HTTP body or the output of a command. A JSON array, object or null gets that
+    /// type; anything else is a text.
     pub(super) fn of_text(text: &str) -> Self {
         match serde_json::from_str(text) {
             Ok(json @ (Json::Array(_) | Json::Object(_) | Json::Null)) => {
@@ -72,98 +76,90 @@ impl Typed {
         Self::new(shape, json.to_string())
     }
 
+    /// Converts a reply of Redis. `layout` says how the command arranges the items of its reply.
     pub(super) fn of_reply(tree: &Tree, layout: Option<Layout>) -> Self {
-        let items = match tree {
+        let children = match tree {
             Tree::Leaf(Value::Nil) => return Self::new(Shape::Nothing, NIL),
             Tree::Leaf(value) => return Self::of_json(&value.to_json()),
-            Tree::List(items) | Tree::Set(items) | Tree::Map(items) => items,
+            Tree::List(children) | Tree::Set(children) | Tree::Map(children) => children,
         };
-        let inner = match (layout, &items[..]) {
-            (Some(Layout::Entries), [Tree::Leaf(_), Tree::List(fields)])
-                if matches!(fields.first(), Some(Tree::Leaf(_))) =>
-            {
-                Some(Layout::Pairs)
-            }
-            (Some(Layout::Entries), _) => layout,
+
+        let child_layout = match layout {
+            Some(Layout::Entries) if is_stream_entry(children) => Some(Layout::Pairs),
+            Some(Layout::Entries) => layout,
             _ => None,
         };
-        let items: Vec<Self> = items.iter().map(|item| Self::of_reply(item, inner)).collect();
+        let items: Vec<Self> =
+            children.iter().map(|child| Self::of_reply(child, child_layout)).collect();
         let text = items.iter().map(|item| item.text.as_str()).collect::<Vec<_>>().join(" ");
+
         let shape = match (tree, layout) {
-            (Tree::Map(_), _) | (_, Some(Layout::Pairs)) => Shape::Map(
-                items.chunks_exact(2).map(|pair| (pair[0].text.clone(), pair[1].clone())).collect(),
-            ),
+            (Tree::Map(_), _) | (_, Some(Layout::Pairs)) => {
+                let pairs = items.chunks_exact(2);
+                Shape::Map(pairs.map(|pair| (pair[0].text.clone(), pair[1].clone())).collect())
+            }
             (Tree::Set(_), _) | (_, Some(Layout::Unordered)) => Shape::Set(items),
             _ => Shape::List(items),
         };
         Self::new(shape, text)
     }
 
-    /// The JSON that a text holds, such as a string in Redis.
+    /// Returns the JSON array or object that a text holds, such as a string in Redis.
     pub(super) fn opened(&self) -> Option<Self> {
-        matches!(self.shape, Shape::Text).then(|| Self::of_text(&self.text)).filter(Self::has_parts)
+        if !matches!(self.shape, Shape::Text) {
+            return None;
+        }
+        let parsed = Self::of_text(&self.text);
+        parsed.has_parts().then_some(parsed)
     }
 
+    /// Whether the value is a list, a set or a map.
     pub(super) fn has_parts(&self) -> bool {
         matches!(self.shape, Shape::List(_) | Shape::Set(_) | Shape::Map(_))
     }
 
-    /// `None` for what is no list.
+    /// Returns the items of a list or a set.
     pub(super) fn items(&self) -> Option<&[Self]> {
         if let Shape::List(items) | Shape::Set(items) = &self.shape { Some(items) } else { None }
     }
 
-    /// The value of this name in a map.
+    /// Returns the value with this name in a map.
     pub(super) fn get(&self, name: &str) -> Option<&Self> {
         let Shape::Map(fields) = &self.shape else { return None };
-        fields.iter().find(|(own, _)| own == name).map(|(_, value)| value)
+        fields.iter().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
-    /// Whether it, or any value within it, passes the test.
+    /// Whether this value, or any value within it, passes the test.
     pub(super) fn has(&self, test: &dyn Fn(&Self) -> bool) -> bool {
+        if test(self) {
+            return true;
+        }
         match &self.shape {
-            _ if test(self) => true,
             Shape::List(items) | Shape::Set(items) => items.iter().any(|item| item.has(test)),
             Shape::Map(fields) => fields.iter().any(|(_, value)| value.has(test)),
             Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => false,
         }
     }
 
+    /// Whether the value has the same type and content as the JSON.
     pub(super) fn equals(&self, json: &Json) -> bool {
         match (&self.shape, json) {
             (Shape::Nothing, Json::Null) => true,
             (Shape::Text, Json::String(text)) => self.text == *text,
             (Shape::Flag, Json::Bool(flag)) => self.text.parse() == Ok(*flag),
             (Shape::Number, Json::Number(number)) => {
-                self.text.parse().is_ok_and(|own: serde_json::Number| own == *number)
+                self.text.parse::<serde_json::Number>().is_ok_and(|parsed| parsed == *number)
             }
-            (Shape::List(own), Json::Array(items)) => {
-                own.len() == items.len()
-                    && own.iter().zip(items).all(|(own, item)| own.equals(item))
-            }
-            (Shape::Set(own), Json::Array(items)) => {
-                own.len() == items.len()
-                    && own.iter().all(|own| items.iter().any(|item| own.equals(item)))
-            }
-            (Shape::Map(own), Json::Object(fields)) => {
-                own.len() == fields.len()
-                    && own
-                        .iter()
-                        .all(|(name, own)| fields.get(name).is_some_and(|value| own.equals(value)))
-            }
-            // RESP 2 writes a map as a list.
-            (Shape::Map(own), Json::Array(items))
-                if !items.is_empty() && own.len() * 2 == items.len() =>
-            {
-                own.iter()
-                    .zip(items.chunks(2))
-                    .all(|((name, own), pair)| pair[0] == *name && own.equals(&pair[1]))
-            }
+            (Shape::List(items), Json::Array(expected)) => list_equals(items, expected),
+            (Shape::Set(items), Json::Array(expected)) => set_equals(items, expected),
+            (Shape::Map(fields), Json::Object(expected)) => map_equals(fields, expected),
+            (Shape::Map(fields), Json::Array(expected)) => map_equals_flat_list(fields, expected),
             _ => false,
         }
     }
 
-    /// Its names and values, a line each, without any syntax but the colon: `spec: type: NodePort`.
+    /// Returns the names and values, a line each, without any syntax but the colon:
+    /// `spec: type: NodePort`.
     pub(super) fn outline(&self) -> String {
         match &self.shape {
             Shape::List(items) | Shape::Set(items) => {
@@ -174,9 +170,44 @@ impl Typed {
                 .map(|(name, value)| format!("{name}: {}", value.outline()))
                 .collect::<Vec<_>>()
                 .join("\n"),
-            Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => {
-                self.opened().map_or_else(|| self.text.clone(), |inner| inner.outline())
-            }
+            Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => match self.opened() {
+                Some(embedded_json) => embedded_json.outline(),
+                None => self.text.clone(),
+            },
         }
     }
+}
+
+/// Whether the items are one entry of a stream: an id, and a list of names and values.
+fn is_stream_entry(items: &[Tree]) -> bool {
+    match items {
+        [Tree::Leaf(_), Tree::List(fields)] => matches!(fields.first(), Some(Tree::Leaf(_))),
+        _ => false,
+    }
+}
+
+fn list_equals(items: &[Typed], expected: &[Json]) -> bool {
+    items.len() == expected.len()
+        && items.iter().zip(expected).all(|(item, json)| item.equals(json))
+}
+
+fn set_equals(items: &[Typed], expected: &[Json]) -> bool {
+    let is_expected = |item: &Typed| expected.iter().any(|json| item.equals(json));
+    items.len() == expected.len() && items.iter().all(is_expected)
+}
+
+fn map_equals(fields: &[(String, Typed)], expected: &Map<String, Json>) -> bool {
+    if fields.len() != expected.len() {
+        return false;
+    }
+    fields.iter().all(|(name, value)| expected.get(name).is_some_and(|json| value.equals(json)))
+}
+
+/// RESP 2 writes a map as a list of names and values in turn.
+fn map_equals_flat_list(fields: &[(String, Typed)], expected: &[Json]) -> bool {
+    if expected.is_empty() || fields.len() * 2 != expected.len() {
+        return false;
+    }
+    let mut pairs = fields.iter().zip(expected.chunks(2));
+    pairs.all(|((name, value), pair)| pair[0] == *name && value.equals(&pair[1]))
 }

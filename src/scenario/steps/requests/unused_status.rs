@@ -1,4 +1,5 @@
-//! Finds the checks of a status in `INFO` that is `ok` because Redis has never done the work.
+//! Adds a caveat to a check of a status in `INFO` that is `ok` only because Redis has never done
+//! the work, such as `rdb_last_bgsave_status` before the first snapshot.
 
 use super::{answer::Answer, question::Question};
 use crate::{
@@ -6,22 +7,42 @@ use crate::{
     survival::replies,
 };
 
-/// A field, the field that is 0 while the first one says nothing, and what that means.
-const IDLE: [(&str, &str, &str); 3] = [
-    ("aof_last_write_status", "aof_enabled", "the append-only file is off"),
-    ("aof_last_bgrewrite_status", "aof_rewrites", "the append-only file was never rewritten"),
-    ("rdb_last_bgsave_status", "rdb_saves", "no snapshot was taken"),
+/// A status field of `INFO` that proves nothing while another field is 0.
+struct StatusField {
+    name: &'static str,
+    /// The field that is 0 until Redis does the work.
+    counter: &'static str,
+    meaning_of_zero: &'static str,
+}
+
+const STATUS_FIELDS: [StatusField; 3] = [
+    StatusField {
+        name: "aof_last_write_status",
+        counter: "aof_enabled",
+        meaning_of_zero: "the append-only file is off",
+    },
+    StatusField {
+        name: "aof_last_bgrewrite_status",
+        counter: "aof_rewrites",
+        meaning_of_zero: "the append-only file was never rewritten",
+    },
+    StatusField {
+        name: "rdb_last_bgsave_status",
+        counter: "rdb_saves",
+        meaning_of_zero: "no snapshot was taken",
+    },
 ];
 
+/// Adds a caveat for each status that the check selects although its counter is 0.
 pub(super) fn record(world: &mut World, answers: &[Answer], check: &Check) {
     for answer in answers.iter().filter(|answer| answer.origin.kind.is("INFO")) {
         let question = Question::of(&answer.origin.kind, Some(check));
-        for (field, counter, meaning) in IDLE {
-            if question.selects(&[field]) && replies::field(&answer.text, counter) == Some("0") {
+        for StatusField { name, counter, meaning_of_zero } in STATUS_FIELDS {
+            if question.selects(&[name]) && replies::field(&answer.text, counter) == Some("0") {
                 caveat::add(
                     world,
-                    format!("although {meaning}"),
-                    format!("{field} proves nothing while {counter} is 0"),
+                    format!("although {meaning_of_zero}"),
+                    format!("{name} proves nothing while {counter} is 0"),
                 );
             }
         }

@@ -1,42 +1,48 @@
-//! Values that a check may refuse, the most realistic first. The check itself decides which of them
-//! it does refuse.
+//! Proposes values for a setting or a field that a check may refuse, the most realistic first.
+//!
+//! `counterexample.rs` runs the check on these candidates to find one that it does refuse.
 
 use crate::scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Units, Value};
 use serde_json::{Value as Json, json};
-use std::cmp::Ordering;
+use std::{cmp::Ordering, mem::discriminant};
 
+/// An arbitrary text that a check is unlikely to expect.
 const OTHER: &str = "other";
 /// Values that turn on a setting which takes no plain number.
 const TURNED_ON: [(&str, &str); 2] = [("save", "3600 1"), ("notify-keyspace-events", "KEA")];
+/// The round numbers that are proposed have at most this many digits.
+const MAX_DIGITS: u32 = 15;
 
-/// Redis should start with each of them.
+/// Returns the candidates for a setting of Redis. Redis should start with each of them.
 pub(super) fn of_setting(name: &str, comparison: &Comparison) -> Vec<String> {
     let meaning = Meaning::of_setting(name);
-    let written = written_values(comparison);
-    let names_a_choice = written.iter().any(|value| {
+    let compared = compared_values(comparison);
+    let names_a_choice = compared.iter().any(|value| {
         !value.text.is_empty() && meaning.choices.contains(&value.text.to_lowercase())
     });
     if names_a_choice {
         return meaning.choices.split(' ').map(str::to_owned).collect();
     }
-    let mut values: Vec<String> =
-        numbers_around(&written, meaning.unit, Units::Redis).iter().map(u64::to_string).collect();
-    values.extend(written.iter().map(|value| {
-        if value.is_number { value.text.replace(' ', "") } else { value.text.clone() }
-    }));
-    if let Nothing::Unset(off) = meaning.nothing {
-        values.push(off.to_owned());
-        values.push(turned_on(name, meaning).to_owned());
+
+    let numbers = numbers_around(&compared, meaning.unit, Units::Redis);
+    let mut candidates: Vec<String> = numbers.iter().map(u64::to_string).collect();
+    for value in compared {
+        candidates.push(if value.is_number { value.text.replace(' ', "") } else { value.text });
     }
-    values.push(OTHER.to_owned());
+    if let Nothing::Unset(turned_off) = meaning.nothing {
+        candidates.push(turned_off.to_owned());
+        candidates.push(value_that_turns_on(name, meaning).to_owned());
+    }
+    candidates.push(OTHER.to_owned());
+
     // Any other text breaks a range, but Redis refuses it.
     if matches!(comparison, Comparison::Range(..)) {
-        values.retain(|value| value.parse::<i64>().is_ok());
+        candidates.retain(|candidate| candidate.parse::<i64>().is_ok());
     }
-    values
+    candidates
 }
 
-fn turned_on(name: &str, meaning: Meaning) -> &'static str {
+fn value_that_turns_on(name: &str, meaning: Meaning) -> &'static str {
     match TURNED_ON.iter().find(|(setting, _)| *setting == name) {
         Some((_, value)) => value,
         None if matches!(meaning.unit, Unit::Size(_)) => "100000000",
@@ -44,33 +50,27 @@ fn turned_on(name: &str, meaning: Meaning) -> &'static str {
     }
 }
 
-/// `None` removes the field.
+/// Returns the candidates for a field of an object. They have the JSON type of the current value,
+/// if there is one. The last candidate is `None`, which removes the field.
 pub(super) fn of_field(
     name: &str,
     current: Option<&Json>,
     comparison: &Comparison,
 ) -> Vec<Option<Json>> {
-    let written = written_values(comparison);
-    let mut values = Vec::new();
-    for number in numbers_around(&written, Meaning::of_resource(name).unit, Units::Kubernetes) {
-        values.extend([json!(number), json!(number.to_string())]);
+    let compared = compared_values(comparison);
+    let mut candidates = Vec::new();
+    for number in numbers_around(&compared, Meaning::of_resource(name).unit, Units::Kubernetes) {
+        candidates.extend([json!(number), json!(number.to_string())]);
     }
-    for Value { text, .. } in &written {
-        values.extend(serde_json::from_str::<Json>(text).ok());
-        if matches!(comparison, Comparison::Lacks(_)) {
-            values.extend(current.and_then(|current| with_more(current, text)));
-        }
-        if comparison.denied().is_some() {
-            values.push(json!(text));
-        }
-        if matches!(comparison, Comparison::Contains(_)) {
-            values.extend(current.and_then(|current| {
-                serde_json::from_str::<Json>(&current.to_string().replace(text, OTHER)).ok()
-            }));
-        }
+    for value in &compared {
+        candidates.extend(candidates_from_text(&value.text, current, comparison));
     }
-    values.extend(current.and_then(|current| with_more(current, OTHER)));
-    values.extend([
+
+    // The remaining candidates do not depend on the check.
+    if let Some(current) = current {
+        candidates.extend(with_appended(current, OTHER));
+    }
+    candidates.extend([
         json!(true),
         json!(false),
         json!(1),
@@ -80,15 +80,36 @@ pub(super) fn of_field(
         json!({ OTHER: "1" }),
         json!({}),
     ]);
-    values.retain(|value| {
-        current
-            .is_none_or(|current| std::mem::discriminant(current) == std::mem::discriminant(value))
-    });
-    values.into_iter().map(Some).chain([None]).collect()
+
+    if let Some(current) = current {
+        candidates.retain(|candidate| discriminant(candidate) == discriminant(current));
+    }
+    candidates.into_iter().map(Some).chain([None]).collect()
 }
 
-/// A text or a list with this text at its end.
-fn with_more(current: &Json, text: &str) -> Option<Json> {
+/// Returns the candidates for a field that follow from one text of the comparison.
+fn candidates_from_text(text: &str, current: Option<&Json>, comparison: &Comparison) -> Vec<Json> {
+    let mut candidates = Vec::new();
+    candidates.extend(serde_json::from_str::<Json>(text).ok());
+    if let Some(current) = current
+        && matches!(comparison, Comparison::Lacks(_))
+    {
+        candidates.extend(with_appended(current, text));
+    }
+    if comparison.denied().is_some() {
+        candidates.push(json!(text));
+    }
+    if let Some(current) = current
+        && matches!(comparison, Comparison::Contains(_))
+    {
+        let without_text = current.to_string().replace(text, OTHER);
+        candidates.extend(serde_json::from_str::<Json>(&without_text).ok());
+    }
+    candidates
+}
+
+/// Returns a string or a list with this text at its end; `None` for any other type.
+fn with_appended(current: &Json, text: &str) -> Option<Json> {
     match current {
         Json::String(old) if old.ends_with('\n') => Some(json!(format!("{old}{text}\n"))),
         Json::String(old) => Some(json!(format!("{old}-{text}"))),
@@ -97,7 +118,8 @@ fn with_more(current: &Json, text: &str) -> Option<Json> {
     }
 }
 
-fn written_values(comparison: &Comparison) -> Vec<Value> {
+/// Returns the values that the step writes in its comparison.
+fn compared_values(comparison: &Comparison) -> Vec<Value> {
     match comparison {
         Comparison::Is(value) | Comparison::IsNot(value) | Comparison::HasAt(value, _) => {
             vec![value.clone()]
@@ -114,17 +136,33 @@ fn written_values(comparison: &Comparison) -> Vec<Value> {
     }
 }
 
-/// The nearest round number below and above each amount, without a unit.
+/// Returns the nearest round number below and above each amount, without a unit.
 fn numbers_around(amounts: &[Value], unit: Unit, units: Units) -> Vec<u64> {
-    let mut round = vec![0];
-    round.extend((0..15).flat_map(|power| (1..10).map(move |digit| digit * 10_u64.pow(power))));
+    let round_numbers = round_numbers();
     let mut nearest = Vec::new();
     for amount in amounts {
-        let is = |number: u64, order: Ordering| {
-            amount.compare(&number.to_string(), unit, units) == Ok(order)
-        };
-        nearest.extend(round.iter().copied().rfind(|number| is(*number, Ordering::Less)));
-        nearest.extend(round.iter().copied().find(|number| is(*number, Ordering::Greater)));
+        let mut below = None;
+        let mut above = None;
+        for &number in &round_numbers {
+            match amount.compare(&number.to_string(), unit, units) {
+                Ok(Ordering::Less) => below = Some(number),
+                Ok(Ordering::Greater) if above.is_none() => above = Some(number),
+                _ => {}
+            }
+        }
+        nearest.extend(below);
+        nearest.extend(above);
     }
     nearest
+}
+
+/// Returns 0, 1, 2, … 9, 10, 20, … 90, 100, 200 and so on, in ascending order.
+fn round_numbers() -> Vec<u64> {
+    let mut numbers = vec![0];
+    for power in 0..MAX_DIGITS {
+        for digit in 1..10 {
+            numbers.push(digit * 10_u64.pow(power));
+        }
+    }
+    numbers
 }

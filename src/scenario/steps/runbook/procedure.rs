@@ -1,16 +1,22 @@
 //! Steps that run a document's own procedures on any manifests, and check the backups that they
 //! make.
+//!
+//! A document cannot know the pod names and passwords of the user's manifests. So its procedures
+//! use variables such as `$REDIS_POD`, which are set here.
 
 use crate::{
     base::wait::{Look, Until},
     manifest::roles::Server,
     plan::spec::{Property, declare},
-    scenario::steps::{
-        Failure, Premise, Step, World, backup, blame, later_loss,
-        manifests::pods::lone_pod,
-        redis::sentinels,
-        runbook::{quoted_block, restore, run_block},
-        world::runtime::Instance,
+    scenario::{
+        runbook::Block,
+        steps::{
+            Failure, Premise, Step, World, backup, blame, later_loss,
+            manifests::pods::lone_pod,
+            redis::sentinels,
+            runbook::{quoted_block, restore, run_block},
+            world::runtime::Instance,
+        },
     },
     survival::{
         observation::{WriteOutcome, Writes},
@@ -22,14 +28,26 @@ use crate::{
 use cucumber::{gherkin, then, when};
 use serde_json::json;
 
-/// The flags with which `redis-cli` reaches a server from its own container.
+/// The ID of the unprivileged user as which the separate Redis runs.
+const UNPRIVILEGED_USER: u32 = 65534;
+/// The default port of Redis, on which the separate Redis listens.
+const DEFAULT_PORT: u16 = 6379;
+/// Why the usual restore procedure does not work.
+const WHY_DUMP_IS_IGNORED: &str = "copying dump.rdb into the pod and restarting it restores \
+                                   nothing: Redis overwrites the file when it stops, and prefers \
+                                   its append-only file or its master's data when it starts";
+
+/// Returns the flags with which `redis-cli` reaches a server from its own container.
 pub(super) fn cli_flags(server: &Server, port: u16) -> String {
-    let tls = server.entrance().1;
-    let authority = tls
-        .and(server.config.value("tls-ca-cert-file"))
-        .and_then(|path| shlex::try_quote(path).ok());
-    let authority = authority.map(|path| format!(" --tls --cacert {path}"));
-    format!("-p {port}{}", authority.unwrap_or_default())
+    let (_, tls) = server.entrance();
+    let mut flags = format!("-p {port}");
+    if tls.is_some()
+        && let Some(ca_certificate) = server.config.value("tls-ca-cert-file")
+        && let Ok(path) = shlex::try_quote(ca_certificate)
+    {
+        flags.push_str(&format!(" --tls --cacert {path}"));
+    }
+    flags
 }
 
 declare!(the_procedure_is_carried_out: MayAddPods, MayAddObjects, RunsDocString);
@@ -38,61 +56,68 @@ declare!(the_procedure_is_carried_out: MayAddPods, MayAddObjects, RunsDocString)
 #[when("the document's procedure is run")]
 async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
     let mut block = quoted_block(world, step)?;
-    let (redis, run) = (world.stage.redis()?, world.steady_run().await?);
+    let redis = world.stage.redis()?;
+    let run = world.steady_run().await?;
     run.poll().await?;
     let master = Instance::of(&run, &run.master())?;
     drop(run);
-    let password = |endpoint: &Endpoint| {
-        endpoint.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default()
-    };
-    let dump = format!(
-        "{}/{}",
-        redis.role.data.dir,
-        redis.role.server.config.value("dbfilename").unwrap_or("dump.rdb")
-    );
+
+    let dump_file = redis.role.server.config.value("dbfilename").unwrap_or("dump.rdb");
     let mut variables = vec![
         ("NAMESPACE", redis.workload.namespace.clone()),
         ("WORKLOAD", format!("{}/{}", redis.workload.kind.to_lowercase(), redis.workload.name)),
         ("REDIS_POD", master.name.clone()),
         ("REDIS_CONTAINER", redis.container.clone()),
-        ("REDIS_PASSWORD", password(&master.endpoint)),
-        ("DUMP", dump),
+        ("REDIS_PASSWORD", password_or_empty(&master.endpoint)),
+        ("DUMP", format!("{}/{dump_file}", redis.role.data.dir)),
     ];
-    let cli = |server: &Server, port, variable: &str| {
-        format!("redis-cli {} ${{{variable}:+-a \"${variable}\"}}", cli_flags(server, port))
-    };
-    block.text = block
-        .text
-        .replace("$REDIS_CLI", &cli(&redis.role.server, master.endpoint.port, "REDIS_PASSWORD"));
+    let redis_cli = cli_command(&redis.role.server, master.endpoint.port, "REDIS_PASSWORD");
+    block.text = block.text.replace("$REDIS_CLI", &redis_cli);
     if block.text.contains("$SENTINEL_") {
-        variables.push(("SENTINEL_MASTER", sentinels::monitor(world).await?.name));
-        let (roles, sentinels) = (world.stage.roles()?, world.every_sentinel().await?);
-        let (member, sentinel) = sentinels
-            .first()
-            .zip(roles.sentinels.first())
-            .ok_or_else(|| Failure::broken("no Sentinel runs"))?;
-        variables.push(("SENTINEL_POD", member.name.clone()));
-        variables.push(("SENTINEL_CONTAINER", member.container.container.clone()));
-        variables.push(("SENTINEL_PASSWORD", password(&member.endpoint)));
-        block.text = block.text.replace(
-            "$SENTINEL_CLI",
-            &cli(&sentinel.server, member.endpoint.port, "SENTINEL_PASSWORD"),
-        );
+        add_sentinel_variables(world, &mut block, &mut variables).await?;
     }
+
     world.stage.note(
         "the procedure is the document's, with the pod names and password of these manifests",
     );
     let variables: Vec<(&str, &str)> =
         variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let folder = world.stage.evidence().folder().to_owned();
-    run_block(
-        world,
-        &format!("the document's procedure of line {}", step.position.line),
-        &block,
-        &folder,
-        &variables,
-    )
-    .await
+    let name = format!("the document's procedure of line {}", step.position.line);
+    run_block(world, &name, &block, &folder, &variables).await
+}
+
+/// Adds the variables that name the first Sentinel, and expands `$SENTINEL_CLI` in the block.
+async fn add_sentinel_variables(
+    world: &mut World,
+    block: &mut Block,
+    variables: &mut Vec<(&'static str, String)>,
+) -> Step {
+    variables.push(("SENTINEL_MASTER", sentinels::monitor(world).await?.name));
+
+    let roles = world.stage.roles()?;
+    let instances = world.every_sentinel().await?;
+    let (instance, role) = instances
+        .first()
+        .zip(roles.sentinels.first())
+        .ok_or_else(|| Failure::broken("no Sentinel runs"))?;
+    variables.push(("SENTINEL_POD", instance.name.clone()));
+    variables.push(("SENTINEL_CONTAINER", instance.container.container.clone()));
+    variables.push(("SENTINEL_PASSWORD", password_or_empty(&instance.endpoint)));
+
+    let sentinel_cli = cli_command(&role.server, instance.endpoint.port, "SENTINEL_PASSWORD");
+    block.text = block.text.replace("$SENTINEL_CLI", &sentinel_cli);
+    Ok(())
+}
+
+fn password_or_empty(endpoint: &Endpoint) -> String {
+    endpoint.password.as_ref().map(|password| password.expose().to_owned()).unwrap_or_default()
+}
+
+/// Returns a call of `redis-cli` that logs in with the password in this shell variable, unless the
+/// variable is empty.
+fn cli_command(server: &Server, port: u16, variable: &str) -> String {
+    format!("redis-cli {} ${{{variable}:+-a \"${variable}\"}}", cli_flags(server, port))
 }
 
 declare!(a_new_redis_has_every_write: ChecksBackup);
@@ -103,41 +128,16 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     if world.stage.trust().is_confined() && file.contains('/') {
         return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
     }
+
     let backup = tokio::fs::read(world.stage.evidence().folder().join(&file)).await;
     let backup = backup.map_err(|error| {
         Failure::violated(format!("the backup {file} cannot be read: {error}"))
             .titled("the procedure leaves no backup that can be read")
     })?;
-    let (redis, object, target) =
-        (world.stage.redis()?, world.stage.redis_object()?, world.stage.target().await?);
-    let start = "until [ -f /backup/dump.rdb ]; do sleep 0.1; done; exec redis-server --dir \
-                 /backup --protected-mode no";
-    let container = json!({
-        "name": "redis", "image": object.at(&format!("{}/image", redis.container_pointer())), "command": ["sh", "-c", start],
-        "volumeMounts": [{ "name": "backup", "mountPath": "/backup" }],
-    });
-    let mut pod =
-        lone_pod(&redis.workload.namespace, "restored-backup", &json!({}), 65534, container);
-    pod.json["spec"]["volumes"] = json!([{ "name": "backup", "emptyDir": {} }]);
-    target.apply(std::slice::from_ref(&pod)).await?;
-    let untried =
-        |failure: Failure| failure.undecided_if(Some("the backup could not be tested".into()));
-    let endpoint = Endpoint::new(world.stage.address_of(&pod.key()).await.map_err(untried)?, 6379);
-    let container = ContainerRef {
-        namespace: redis.workload.namespace,
-        pod: pod.name().into(),
-        container: "redis".into(),
-    };
-    let copy =
-        format!("head -c {} > /backup/part && mv /backup/part /backup/dump.rdb", backup.len());
-    let copied = target.exec(&container, &["sh", "-c", &copy], &backup).await?;
-    if copied.code != 0 {
-        return Err(Failure::broken(format!(
-            "{file} cannot be copied to {container}: {}",
-            String::from_utf8_lossy(&copied.stderr)
-        )));
-    }
-    let (client, ledger) = (world.client().await?, world.ledger().await?);
+
+    let endpoint = start_redis_from_backup(world, &file, &backup).await?;
+    let client = world.client().await?;
+    let ledger = world.ledger().await?;
     let loaded = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(
         format!("a new Redis to load {file}"),
         || async {
@@ -145,7 +145,8 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
             Ok(if reply.is_pong() { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
         },
     );
-    loaded.await.map_err(untried)?;
+    loaded.await.map_err(backup_not_tested)?;
+
     let comparison = client.compare(&ledger, &endpoint).await?;
     if !comparison.is_whole() {
         return Err(Failure::violated(format!("the backup {file} is incomplete: {comparison}"))
@@ -156,6 +157,47 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
         ledger.acknowledged()
     ));
     Ok(())
+}
+
+/// Starts a pod with the image of Redis and copies the backup into it. Returns the address at which
+/// that Redis will answer once it has loaded the backup.
+async fn start_redis_from_backup(world: &mut World, file: &str, backup: &[u8]) -> Step<Endpoint> {
+    let redis = world.stage.redis()?;
+    let redis_object = world.stage.redis_object()?;
+    let target = world.stage.target().await?;
+
+    let start_script = "until [ -f /backup/dump.rdb ]; do sleep 0.1; done; exec redis-server \
+                        --dir /backup --protected-mode no";
+    let container_spec = json!({
+        "name": "redis",
+        "image": redis_object.at(&format!("{}/image", redis.container_pointer())),
+        "command": ["sh", "-c", start_script],
+        "volumeMounts": [{ "name": "backup", "mountPath": "/backup" }],
+    });
+    let namespace = redis.workload.namespace;
+    let mut pod =
+        lone_pod(&namespace, "restored-backup", &json!({}), UNPRIVILEGED_USER, container_spec);
+    pod.json["spec"]["volumes"] = json!([{ "name": "backup", "emptyDir": {} }]);
+    target.apply(std::slice::from_ref(&pod)).await?;
+    let address = world.stage.address_of(&pod.key()).await.map_err(backup_not_tested)?;
+
+    // The file gets its final name only when it is complete, because that starts Redis.
+    let copy_script =
+        format!("head -c {} > /backup/part && mv /backup/part /backup/dump.rdb", backup.len());
+    let container = ContainerRef { namespace, pod: pod.name().into(), container: "redis".into() };
+    let output = target.exec(&container, &["sh", "-c", &copy_script], backup).await?;
+    if output.code != 0 {
+        return Err(Failure::broken(format!(
+            "{file} cannot be copied to {container}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        )));
+    }
+    Ok(Endpoint::new(address, DEFAULT_PORT))
+}
+
+/// A separate Redis that does not start says nothing about the backup.
+fn backup_not_tested(failure: Failure) -> Failure {
+    failure.undecided_if(Some("the backup could not be tested".into()))
 }
 
 declare!(the_restore_works: ChecksRestore);
@@ -172,60 +214,73 @@ declare!(the_restore_works_or_is_ignored: ChecksRestore);
 #[then("the restore brings back every acknowledged write, or Redis ignores the file")]
 async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
     let reason = format!(
-        "{IGNORED}; add your own procedures to README.md as the blocks `# runbook: backup` and `# \
-         runbook: restore`"
+        "{WHY_DUMP_IS_IGNORED}; add your own procedures to README.md as the blocks `# runbook: \
+         backup` and `# runbook: restore`"
     );
-    check_restore(world, Some(Failure::unsupported(Capability::Field("restore".into()), reason)))
-        .await
+    let if_ignored = Failure::unsupported(Capability::Field("restore".into()), reason);
+    check_restore(world, Some(if_ignored)).await
 }
-
-const IGNORED: &str = "copying dump.rdb into the pod and restarting it restores nothing: Redis \
-                       overwrites the file when it stops, and prefers its append-only file or its \
-                       master's data when it starts";
 
 impl World {
     /// Starts clients if the next check is that of a restore, and no step has deleted the data.
     /// Their writes are newer than the backup, so a restore that replaces the data loses them.
     pub(in crate::scenario::steps) async fn write_past_the_backup(&self, run: &Run) -> Step {
-        let later = self.stage.case.scenario.steps.with_roles().skip(self.step + 1);
-        let mut checks = later.take_while(|(_, role)| *role != gherkin::StepType::When);
-        if !self.grounds.data_was_deleted
-            && checks.any(|(step, _)| Property::ChecksRestore.is_of(step))
-        {
+        let later_steps = self.stage.case.scenario.steps.with_roles().skip(self.step + 1);
+        let mut next_checks = later_steps.take_while(|(_, role)| *role != gherkin::StepType::When);
+        let checks_restore = next_checks.any(|(step, _)| Property::ChecksRestore.is_of(step));
+        if checks_restore && !self.grounds.data_was_deleted {
             run.start_clients().await?;
         }
         Ok(())
     }
 }
 
-/// `if_ignored` replaces the violation if no write is back.
+/// Fails unless all acknowledged writes are back. `if_ignored` replaces the violation if no write
+/// is back.
 async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> Step {
     let (_, comparison) = world.comparison().await?;
     if comparison.is_whole() {
-        let run = world.run().await?;
-        let is_lost = |writes: &Writes| writes.outcome == WriteOutcome::Lost;
-        // A failover alone loses the last writes. Only a restore loses the first.
-        let is_replaced = |writes: &[Writes]| {
-            let first =
-                writes.iter().find(|writes| !matches!(writes.outcome, WriteOutcome::Failed(_)));
-            first.is_some_and(is_lost) || world.grounds.block_flushes && writes.iter().any(is_lost)
-        };
-        let lost_later_writes =
-            run.observation.borrow().shards.iter().all(|shard| is_replaced(&shard.writes));
-        world.premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
-        backup::qualify_restore(world);
-        world.grounds.allows_loss = true;
-        drop(run);
-        return Box::pin(later_loss::qualify_kept_writes(world)).await;
+        return qualify_complete_restore(world).await;
     }
-    let failure = match if_ignored {
-        _ if !comparison.is_lost() => {
-            Failure::violated(format!("the restore is incomplete: {comparison}"))
-                .titled(&format!("after the restore, {}", comparison.summary()))
-        }
-        Some(failure) => failure,
-        None => restore::nothing_restored(world).await,
+
+    let failure = if !comparison.is_lost() {
+        Failure::violated(format!("the restore is incomplete: {comparison}"))
+            .titled(&format!("after the restore, {}", comparison.summary()))
+    } else if let Some(failure) = if_ignored {
+        failure
+    } else {
+        restore::nothing_restored(world).await
     };
-    let procedure = blame::last_procedure(world).map(|procedure| procedure.place.clone());
-    Err(failure.pointing_to(procedure.or_else(|| world.stage.place_of_setting(&["appendonly"]))))
+    let location = match blame::last_procedure(world) {
+        Some(procedure) => Some(procedure.place.clone()),
+        None => world.stage.place_of_setting(&["appendonly"]),
+    };
+    Err(failure.pointing_to(location))
+}
+
+/// All writes are there. That proves a restore only if the data was deleted or replaced before.
+async fn qualify_complete_restore(world: &mut World) -> Step {
+    let run = world.run().await?;
+    let has_flushed = world.grounds.block_flushes;
+    let lost_later_writes = run
+        .observation
+        .borrow()
+        .shards
+        .iter()
+        .all(|shard| shows_replaced_data(&shard.writes, has_flushed));
+    world.premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
+    backup::qualify_restore(world);
+    world.grounds.allows_loss = true;
+    drop(run);
+
+    Box::pin(later_loss::qualify_kept_writes(world)).await
+}
+
+/// Whether the fate of the writes after the backup shows that the data of a shard was replaced.
+/// `has_flushed` says that a block of commands has `FLUSHALL` or `FLUSHDB`.
+fn shows_replaced_data(writes: &[Writes], has_flushed: bool) -> bool {
+    let is_lost = |batch: &Writes| batch.outcome == WriteOutcome::Lost;
+    // A failover alone loses the last writes. Only a restore loses the first.
+    let first = writes.iter().find(|batch| !matches!(batch.outcome, WriteOutcome::Failed(_)));
+    first.is_some_and(is_lost) || (has_flushed && writes.iter().any(is_lost))
 }

@@ -3,52 +3,69 @@
 
 use crate::scenario::steps::{Failure, World};
 
-const NOTHING: &str = "the procedure restores nothing: every acknowledged write is lost";
+const NOTHING_RESTORED: &str = "the procedure restores nothing: every acknowledged write is lost";
 /// A procedure with one of these may keep Redis from saving over the copied file.
 const AVOIDS_SAVE: [&str; 6] = ["nosave", "set save", "scale", "stop", " down", "kill"];
 
-/// The commands of all procedures so far, in lower case.
+/// Scenario state: the commands of all procedures so far, in lower case.
 #[derive(Default)]
 struct Procedures(String);
 
 /// Why Redis did not load a snapshot that was copied into its data directory.
 #[derive(Debug, PartialEq, Eq)]
-enum Obstacle {
+enum RestoreObstacle {
     AppendOnlyFile,
     SaveAtShutdown,
 }
 
-pub(super) fn record_procedure(world: &mut World, commands: &str) {
-    world.state.get_mut::<Procedures>().0.extend([commands.to_lowercase(), "\n".to_owned()]);
+impl RestoreObstacle {
+    fn cause(&self) -> &'static str {
+        match self {
+            Self::AppendOnlyFile => "Redis loads its append-only file and ignores the snapshot",
+            Self::SaveAtShutdown => "Redis overwrites the snapshot when it stops",
+        }
+    }
+
+    fn fix(&self) -> &'static str {
+        match self {
+            Self::AppendOnlyFile => {
+                "Stop Redis and its replicas, copy the snapshot, and start Redis with `appendonly \
+                 no`. Then run `CONFIG SET appendonly yes`, and let the rewrite finish before the \
+                 next restart."
+            }
+            Self::SaveAtShutdown => {
+                "Stop Redis and its replicas before you copy the snapshot, so that nothing \
+                 overwrites it."
+            }
+        }
+    }
 }
 
-/// The violation, with its cause and its fix if they are known.
+/// Remembers the commands of a procedure, to explain a failed restore later.
+pub(super) fn record_procedure(world: &mut World, commands: &str) {
+    let Procedures(recorded) = world.state.get_mut::<Procedures>();
+    recorded.push_str(&commands.to_lowercase());
+    recorded.push('\n');
+}
+
+/// Returns the violation for a restore that brought nothing back, with its cause and its fix if
+/// they are known.
 pub(super) async fn nothing_restored(world: &mut World) -> Failure {
-    // The violation stands without the settings.
+    // The violation stands even if the settings cannot be read.
     let is_append_only = world.setting("appendonly").await.is_ok_and(|value| value == "yes");
     let saves = world.setting("save").await.is_ok_and(|value| !value.is_empty());
     let directory = world.setting("dir").await.unwrap_or_default();
     let file = world.setting("dbfilename").await.unwrap_or_default();
     let snapshot = format!("{directory}/{file}").to_lowercase();
 
-    let (cause, change) =
-        match obstacle(&world.state.get::<Procedures>().0, &snapshot, is_append_only, saves) {
-            None => return Failure::violated(NOTHING),
-            Some(Obstacle::AppendOnlyFile) => (
-                "Redis loads its append-only file and ignores the snapshot",
-                "Stop Redis and its replicas, copy the snapshot, and start Redis with `appendonly \
-                 no`. Then run `CONFIG SET appendonly yes`, and let the rewrite finish before the \
-                 next restart.",
-            ),
-            Some(Obstacle::SaveAtShutdown) => (
-                "Redis overwrites the snapshot when it stops",
-                "Stop Redis and its replicas before you copy the snapshot, so that nothing \
-                 overwrites it.",
-            ),
-        };
-    Failure::violated(format!("{NOTHING}; {cause}"))
+    let commands = &world.state.get::<Procedures>().0;
+    let Some(obstacle) = find_obstacle(commands, &snapshot, is_append_only, saves) else {
+        return Failure::violated(NOTHING_RESTORED);
+    };
+    let cause = obstacle.cause();
+    Failure::violated(format!("{NOTHING_RESTORED}; {cause}"))
         .titled(&format!("the restore brings nothing back: {cause}"))
-        .fixed_by(change)
+        .fixed_by(obstacle.fix())
 }
 
 /// Whether a command names another snapshot and then the one that Redis loads, which a built-in
@@ -59,20 +76,27 @@ fn copies_to(command: &str, snapshot: &str) -> bool {
     after_source.any(|word| word.trim_matches('"').ends_with(snapshot) || word.ends_with(":$dump"))
 }
 
-/// `None` if the commands copy nothing to the path of the snapshot, or may deal with the obstacle.
-fn obstacle(commands: &str, snapshot: &str, is_append_only: bool, saves: bool) -> Option<Obstacle> {
+/// Returns why Redis has not loaded the copied snapshot. `None` if the commands copy nothing to the
+/// path of the snapshot, or may deal with the obstacle.
+fn find_obstacle(
+    commands: &str,
+    snapshot: &str,
+    is_append_only: bool,
+    saves: bool,
+) -> Option<RestoreObstacle> {
     let replaces_snapshot =
         commands.split(['\n', ';', '&']).any(|command| copies_to(command, snapshot));
-    if !replaces_snapshot || commands.contains("appendonly") || commands.contains("aof") {
+    let may_handle_append_only = commands.contains("appendonly") || commands.contains("aof");
+    if !replaces_snapshot || may_handle_append_only {
         return None;
     }
     if is_append_only {
-        return Some(Obstacle::AppendOnlyFile);
+        return Some(RestoreObstacle::AppendOnlyFile);
     }
 
     let restarts = commands.contains("restart") || commands.contains("delete pod");
     let avoids_save = AVOIDS_SAVE.iter().any(|words| commands.contains(words));
-    (saves && restarts && !avoids_save).then_some(Obstacle::SaveAtShutdown)
+    (saves && restarts && !avoids_save).then_some(RestoreObstacle::SaveAtShutdown)
 }
 
 #[cfg(test)]
@@ -80,8 +104,16 @@ mod tests {
     use super::*;
 
     #[rstest::rstest]
-    #[case("cp a.rdb r:/data/dump.rdb; rollout restart", true, Some(Obstacle::AppendOnlyFile))]
-    #[case("cp a.rdb r:/data/dump.rdb; rollout restart", false, Some(Obstacle::SaveAtShutdown))]
+    #[case(
+        "cp a.rdb r:/data/dump.rdb; rollout restart",
+        true,
+        Some(RestoreObstacle::AppendOnlyFile)
+    )]
+    #[case(
+        "cp a.rdb r:/data/dump.rdb; rollout restart",
+        false,
+        Some(RestoreObstacle::SaveAtShutdown)
+    )]
     #[case("cp a.rdb r:/data/dump.rdb; config set appendonly no; rollout restart", true, None)]
     #[case("cp a.rdb r:/data/dump.rdb; shutdown nosave; rollout restart", false, None)]
     #[case("cp a.rdb r:/data/dump.rdb", false, None)]
@@ -90,8 +122,8 @@ mod tests {
     fn a_procedure_is_blamed_only_for_what_it_does_not_deal_with(
         #[case] commands: &str,
         #[case] is_append_only: bool,
-        #[case] expected: Option<Obstacle>,
+        #[case] expected: Option<RestoreObstacle>,
     ) {
-        assert_eq!(obstacle(commands, "/data/dump.rdb", is_append_only, true), expected);
+        assert_eq!(find_obstacle(commands, "/data/dump.rdb", is_append_only, true), expected);
     }
 }

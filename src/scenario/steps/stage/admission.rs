@@ -1,5 +1,7 @@
-//! How clients of scenarios get past the manifests' network policies: by policies of their own,
-//! since policies add up.
+//! Lets the pods of the test get past the NetworkPolicies of the manifests.
+//!
+//! NetworkPolicies add up, so the manifests' policies stay unchanged. Further policies are applied
+//! beside them, which allow only the traffic of the test's own pods.
 
 use crate::{
     manifest::{Object, Place, json, network_policy::Direction},
@@ -8,89 +10,118 @@ use crate::{
 };
 use serde_json::{Value, json};
 
-/// The end of our policies' names, each of which stands beside one of the manifests.
-const OURS: &str = "redis-conformance-client";
+/// The end of the name of each policy that this file adds.
+const NAME_SUFFIX: &str = "redis-conformance-client";
 
-/// Lets the client pod of the namespace out, and in to whom policies isolate there. Who else may
-/// connect is as the manifests say. Tells whether there was a policy to get past.
+/// Allows all traffic out of the client pod of the namespace, and from that pod into the pods that
+/// a policy isolates. Other traffic is as the manifests say. Returns whether the manifests have a
+/// policy there.
 pub(in crate::scenario::steps) async fn admit_clients(
     target: &dyn Target,
     namespace: &str,
 ) -> Step<bool> {
     let policies = target.list("NetworkPolicy", Some(namespace)).await?;
-    let (ours, theirs): (Vec<&Value>, Vec<&Value>) =
-        policies.iter().partition(|policy| name(policy).ends_with(OURS));
-    let exists = |new: &Value| {
-        ours.iter().any(|old| {
-            name(old) == name(new) && old["spec"]["podSelector"] == new["spec"]["podSelector"]
-        })
-    };
-    let missing = theirs.iter().flat_map(|policy| beside(policy)).filter(|policy| !exists(policy));
-    let new: Vec<Object> = missing.map(|policy| Object::made(policy, Place::default())).collect();
-    if !new.is_empty() {
-        target.apply(&new).await?;
+    let (added, originals): (Vec<&Value>, Vec<&Value>) =
+        policies.iter().partition(|policy| name(policy).ends_with(NAME_SUFFIX));
+
+    let mut missing = Vec::new();
+    for needed in originals.iter().flat_map(|original| client_policies(original)) {
+        if !added.iter().any(|existing| is_same_policy(existing, &needed)) {
+            missing.push(Object::made(needed, Place::default()));
+        }
     }
-    Ok(!theirs.is_empty())
+    if !missing.is_empty() {
+        target.apply(&missing).await?;
+    }
+    Ok(!originals.is_empty())
 }
 
-/// Opens the way to a pod of ours with these labels. It plays a service outside the cluster, about
-/// which the policies say nothing.
+fn is_same_policy(left: &Value, right: &Value) -> bool {
+    name(left) == name(right) && left["spec"]["podSelector"] == right["spec"]["podSelector"]
+}
+
+/// Allows all traffic to a pod of the test that has these labels. The pod plays a service outside
+/// the cluster, about which the manifests' policies say nothing.
 pub(crate) async fn admit_to(
     target: &dyn Target,
     namespace: &str,
     pod: &str,
     labels: &Value,
 ) -> Step {
-    let mut theirs = target.list("NetworkPolicy", Some(namespace)).await?;
-    theirs.retain(|policy| !name(policy).ends_with(OURS));
-    if theirs.is_empty() {
+    let mut originals = target.list("NetworkPolicy", Some(namespace)).await?;
+    originals.retain(|policy| !name(policy).ends_with(NAME_SUFFIX));
+    if originals.is_empty() {
         return Ok(());
     }
+
     let selector = json!({ "matchLabels": labels });
-    let into = (
-        pod.to_owned(),
-        json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [{}] }),
-    );
-    let out = theirs.iter().filter(|policy| Direction::Egress.is_limited_by(policy)).map(|policy| {
-        let spec = json!({ "podSelector": policy["spec"]["podSelector"], "policyTypes": ["Egress"], "egress": [{ "to": [{ "podSelector": selector }] }] });
-        (format!("{}-to-{pod}", name(policy)), spec)
-    });
-    let policies = out
-        .chain([into])
-        .map(|(name, spec)| network_policy(namespace, &format!("{name}-{OURS}"), &spec));
-    target
-        .apply(&policies.map(|policy| Object::made(policy, Place::default())).collect::<Vec<_>>())
-        .await?;
+    let mut policies = Vec::new();
+    for original in originals.iter().filter(|policy| Direction::Egress.is_limited_by(policy)) {
+        let egress_spec = json!({
+            "podSelector": original["spec"]["podSelector"],
+            "policyTypes": ["Egress"],
+            "egress": [{ "to": [{ "podSelector": selector }] }]
+        });
+        let egress_name = format!("{}-to-{pod}", name(original));
+        policies.push(network_policy(namespace, &with_suffix(&egress_name), &egress_spec));
+    }
+    let ingress_spec =
+        json!({ "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [{}] });
+    policies.push(network_policy(namespace, &with_suffix(pod), &ingress_spec));
+
+    let objects: Vec<Object> =
+        policies.into_iter().map(|policy| Object::made(policy, Place::default())).collect();
+    target.apply(&objects).await?;
     Ok(())
 }
 
 fn network_policy(namespace: &str, name: &str, spec: &Value) -> Value {
-    json!({ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": { "name": name, "namespace": namespace }, "spec": spec })
+    json!({
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": { "name": name, "namespace": namespace },
+        "spec": spec
+    })
 }
 
 fn name(policy: &Value) -> &str {
     json::text(policy, "/metadata/name")
 }
 
-/// The policies that admit the test clients beside this one. They isolate no other pod.
-fn beside(policy: &Value) -> Vec<Value> {
+fn with_suffix(name: &str) -> String {
+    format!("{name}-{NAME_SUFFIX}")
+}
+
+/// Returns the policies that let the test clients past one policy of the manifests. They isolate no
+/// other pod.
+fn client_policies(original: &Value) -> Vec<Value> {
     let (label, value) = CLIENT_LABEL;
-    let client = json!({ "matchLabels": { label: value } });
-    let ours = |name: String, spec: Value| {
-        network_policy(json::text(policy, "/metadata/namespace"), &name, &spec)
-    };
-    let into = json!({ "podSelector": policy["spec"]["podSelector"], "policyTypes": ["Ingress"], "ingress": [{ "from": [{ "podSelector": client }] }] });
-    let out = json!({ "podSelector": client, "policyTypes": ["Egress"], "egress": [{}] });
-    let into = Direction::Ingress.is_limited_by(policy).then(|| {
-        let mut into = ours(format!("{}-{OURS}", name(policy)), into);
-        // Alone it would isolate the pods, so it is deleted with the original.
-        into["metadata"]["ownerReferences"] = json!([{ "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
-            "name": policy["metadata"]["name"], "uid": policy["metadata"]["uid"] }]);
-        into
-    });
-    into.into_iter()
-        .chain(Direction::Egress.is_limited_by(policy).then(|| ours(OURS.to_owned(), out)))
-        .collect()
+    let clients = json!({ "matchLabels": { label: value } });
+    let namespace = json::text(original, "/metadata/namespace");
+    let mut policies = Vec::new();
+
+    if Direction::Ingress.is_limited_by(original) {
+        let spec = json!({
+            "podSelector": original["spec"]["podSelector"],
+            "policyTypes": ["Ingress"],
+            "ingress": [{ "from": [{ "podSelector": clients }] }]
+        });
+        let mut policy = network_policy(namespace, &with_suffix(name(original)), &spec);
+        // Alone this policy would isolate the pods, so it is deleted with the original.
+        policy["metadata"]["ownerReferences"] = json!([{
+            "apiVersion": "networking.k8s.io/v1",
+            "kind": "NetworkPolicy",
+            "name": original["metadata"]["name"],
+            "uid": original["metadata"]["uid"]
+        }]);
+        policies.push(policy);
+    }
+
+    if Direction::Egress.is_limited_by(original) {
+        let spec = json!({ "podSelector": clients, "policyTypes": ["Egress"], "egress": [{}] });
+        policies.push(network_policy(namespace, NAME_SUFFIX, &spec));
+    }
+    policies
 }
 
 #[cfg(test)]
@@ -107,11 +138,10 @@ mod tests {
         #[case] names: &[&str],
     ) {
         let policy = json!({ "metadata": { "name": "redis", "namespace": "shop", "uid": "7" }, "spec": { "podSelector": {}, "policyTypes": types } });
-        let beside = beside(&policy);
+        let beside = client_policies(&policy);
         assert_eq!(beside.iter().map(name).collect::<Vec<_>>(), names);
-        assert!(beside.iter().all(
-            |policy| (name(policy) == OURS) == policy["metadata"]["ownerReferences"].is_null()
-        ));
+        assert!(beside.iter().all(|policy| (name(policy) == NAME_SUFFIX)
+            == policy["metadata"]["ownerReferences"].is_null()));
         assert!(beside.iter().all(|policy| policy["metadata"]["namespace"] == "shop"
             && policy["spec"]["policyTypes"].as_array().is_some_and(|types| types.len() == 1)));
     }

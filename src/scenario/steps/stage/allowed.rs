@@ -1,4 +1,5 @@
-//! Holds a scenario to the workloads that the key `start` of its system names.
+//! Enforces the key `start` of the config file, which lists the workloads of a system that a
+//! scenario may start.
 
 use crate::{
     config_file::not_under_start,
@@ -8,12 +9,12 @@ use crate::{
 use std::{collections::BTreeSet, sync::Arc};
 
 impl Stage {
-    /// The workloads of the scenario's manifests that may not start.
+    /// Returns the workloads of the scenario's manifests that may not start.
     pub(in crate::scenario::steps) fn not_started_by_config(&self) -> BTreeSet<ObjectKey> {
         self.set.as_ref().map(|set| self.case.not_started(set)).unwrap_or_default()
     }
 
-    /// Gives no verdict for a step that needs one of them.
+    /// Fails if the workload may not start. A step that needs it then gives no verdict.
     pub(in crate::scenario::steps) fn may_start(&self, workload: &ObjectKey) -> Step {
         if !self.not_started_by_config().contains(workload) {
             return Ok(());
@@ -22,7 +23,7 @@ impl Stage {
         Err(Failure::broken(not_under_start(&name)))
     }
 
-    /// The set without the workloads that may not start.
+    /// Returns the set without the workloads that may not start.
     pub(super) fn only_started(&self, mut set: Arc<ManifestSet>) -> Arc<ManifestSet> {
         let not_started = self.case.not_started(&set);
         if !not_started.is_empty() {
@@ -31,14 +32,11 @@ impl Stage {
         set
     }
 
+    /// Adds a remark to the report that names the workloads that may not start.
     pub(super) fn remark_on_not_started(&self, set: &ManifestSet) {
-        let names: Vec<String> = self
-            .case
-            .not_started(set)
-            .iter()
-            .filter_map(|key| set.get(key))
-            .map(Object::subject)
-            .collect();
+        let not_started = self.case.not_started(set);
+        let names: Vec<String> =
+            not_started.iter().filter_map(|key| set.get(key)).map(Object::subject).collect();
         if !names.is_empty() {
             self.case.subject.remark(format!(
                 "not started, because `start` in the config file leaves them out: {}",

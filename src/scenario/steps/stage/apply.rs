@@ -1,4 +1,7 @@
-//! Applies objects, and before them what they use and no file holds.
+//! Applies the objects of a scenario to its target.
+//!
+//! Manifests often use a namespace or a storage class that none of their files defines. These are
+//! created first. Objects and containers that the target does not run become remarks in the report.
 
 use crate::{
     base::assumption::{Assumption, Kind},
@@ -8,60 +11,64 @@ use crate::{
         Failure, Step, needs_applications,
         stage::{Stage, assumed, changes, exporters, obstacles::needed},
     },
-    targets::{Applied, Refusal, TargetError, WithoutProgram, apply_accepted},
+    targets::{Applied, Capability, Refusal, TargetError, WithoutProgram, apply_accepted},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 impl Stage {
     /// Applies objects, and before them the namespaces and storage classes that they use and that
-    /// nothing makes; in a place that others share once for all of them.
+    /// do not exist. Scenarios that share an environment apply them only once.
     pub(crate) async fn apply(&mut self, objects: &[Object]) -> Step {
         if self.set.is_some() {
             self.needs_real_configuration()?;
         }
-        let objects: &[Object] = &objects
-            .iter()
-            .filter(|object| self.is_applied(&object.key()))
-            .cloned()
-            .collect::<Vec<_>>();
-        if let Some(read) = &self.as_read {
-            self.assumed.extend(changes::between(read, objects));
+        let objects: Vec<Object> =
+            objects.iter().filter(|object| self.is_applied(&object.key())).cloned().collect();
+        if let Some(as_read) = &self.as_read {
+            self.assumed.extend(changes::between(as_read, &objects));
         }
-        let applied = match self.places.applied(&self.case) {
-            None => self.apply_with_namespaces(objects).await?,
-            Some(common) => {
-                let first = common.get_or_try_init(|| async {
-                    Ok::<_, Failure>((objects.to_vec(), self.apply_with_namespaces(objects).await?))
-                });
-                let (theirs, applied) = first.await?;
-                if !theirs
-                    .iter()
-                    .map(|object| &object.json)
-                    .eq(objects.iter().map(|object| &object.json))
-                {
-                    return Err(Failure::broken(
-                        "scenarios that are tagged @shared apply the same manifests, and this one \
-                         others",
-                    ));
-                }
-                applied.clone()
-            }
-        };
-        self.assumed.extend(assumed::of_applied(self, &applied, objects));
+
+        let applied = self.apply_once(&objects).await?;
+        self.assumed.extend(assumed::of_applied(self, &applied, &objects));
         self.applied = Some(applied);
         Ok(())
     }
 
-    async fn apply_with_namespaces(&mut self, objects: &[Object]) -> Step<Applied> {
+    /// Applies the objects, unless another scenario has already applied them to the environment
+    /// that both share.
+    async fn apply_once(&mut self, objects: &[Object]) -> Step<Applied> {
+        let Some(shared) = self.places.applied(&self.case) else {
+            return self.apply_with_prerequisites(objects).await;
+        };
+        let first_apply = shared.get_or_try_init(|| async {
+            let applied = self.apply_with_prerequisites(objects).await?;
+            Ok::<_, Failure>((objects.to_vec(), applied))
+        });
+        let (shared_objects, applied) = first_apply.await?;
+
+        let shared_json = shared_objects.iter().map(|object| &object.json);
+        let own_json = objects.iter().map(|object| &object.json);
+        if shared_json.ne(own_json) {
+            return Err(Failure::broken(
+                "scenarios that are tagged @shared apply the same manifests, and this one others",
+            ));
+        }
+        Ok(applied.clone())
+    }
+
+    /// Applies the missing namespaces and storage classes together with the objects. Exporters that
+    /// are known to crash are left out.
+    async fn apply_with_prerequisites(&mut self, objects: &[Object]) -> Step<Applied> {
         let target = self.target().await?;
-        let mut all = self.namespaces_in_no_file(objects).await?;
-        all.extend(self.classes_in_no_file(objects).await?);
-        all.extend(self.with_servers_stopped(objects)?);
+        let mut to_apply = self.namespaces_in_no_file(objects).await?;
+        to_apply.extend(self.missing_storage_classes(objects).await?);
+        to_apply.extend(self.with_later_workloads_stopped(objects)?);
         let crashing = self.exporters_to_leave_out();
-        let all = exporters::without(all, &crashing);
-        let mut applied = target.apply(&all).await?;
-        self.remark_on(&applied, &all);
+        let to_apply = exporters::without(to_apply, &crashing);
+
+        let mut applied = target.apply(&to_apply).await?;
+        self.remark_on(&applied, &to_apply);
         for WithoutProgram { owner, container, .. } in &crashing {
             self.case.subject.remark(format!(
                 "{owner}, container {container}, does not start and was left out to test the \
@@ -80,17 +87,15 @@ impl Stage {
         required: &ObjectKey,
     ) -> Step {
         self.needs_real_configuration()?;
-        let (target, mut all) = (self.target().await?, self.namespaces_in_no_file(objects).await?);
-        all.extend_from_slice(objects);
-        let (applied, refusals) = apply_accepted(target.as_ref(), all.clone()).await?;
+        let target = self.target().await?;
+        let mut to_apply = self.namespaces_in_no_file(objects).await?;
+        to_apply.extend_from_slice(objects);
+        let (applied, refusals) = apply_accepted(target.as_ref(), to_apply.clone()).await?;
+
         for Refusal { key, place, reason } in refusals {
             if key == *required {
-                return Err(Failure::from(TargetError::Refused {
-                    key,
-                    place: place.clone(),
-                    reason,
-                })
-                .standing_at([place]));
+                let error = TargetError::Refused { key, place: place.clone(), reason };
+                return Err(Failure::from(error).standing_at([place]));
             }
             let text = format!(
                 "{key} ({place}) was left out, because the API server refuses it: {reason}"
@@ -98,167 +103,204 @@ impl Stage {
             assumed::announce(self, Assumption::harmless(Kind::Removed, key.to_string(), text));
             self.refused.push(Refusal { key, place, reason });
         }
-        self.was_applied(&applied, &all);
+
+        self.was_applied(&applied, &to_apply);
         Ok(())
     }
 
-    /// Takes over what the engine applied.
-    pub(in crate::scenario::steps) fn was_applied(&mut self, applied: &Applied, all: &[Object]) {
-        self.remark_on(applied, all);
-        self.assumed.extend(assumed::of_applied(self, applied, all));
+    /// Records the result of objects that have been applied already, for example by the engine.
+    pub(in crate::scenario::steps) fn was_applied(
+        &mut self,
+        applied: &Applied,
+        objects: &[Object],
+    ) {
+        self.remark_on(applied, objects);
+        self.assumed.extend(assumed::of_applied(self, applied, objects));
         self.applied = Some(applied.clone());
     }
 
-    /// Reports what the target accepted and does not run.
-    pub(in crate::scenario::steps) fn remark_on(&self, applied: &Applied, all: &[Object]) {
+    /// Adds remarks to the report about everything that the target has accepted but does not run.
+    pub(in crate::scenario::steps) fn remark_on(&self, applied: &Applied, objects: &[Object]) {
         for remark in self.condensed(&applied.remarks) {
             self.case.subject.remark(remark);
         }
-        let needed: Vec<(ObjectKey, String)> = match (self.set(), self.roles(), self.redis()) {
-            (Ok(set), Ok(roles), Ok(redis)) => needed(&set, &roles, &redis)
-                .iter()
-                .map(|needed| (redis.workload.clone(), needed.name().to_owned()))
-                .collect(),
-            _ => Vec::new(),
-        };
-        for without in &applied.without_program {
-            let WithoutProgram { owner, container, image, reason } = without;
-            // A step that starts such a workload says so itself.
-            if all
-                .iter()
-                .any(|object| object.json["spec"]["replicas"] == 0 && object.key() == *owner)
-            {
+
+        let needed_containers = self.containers_that_redis_needs();
+        for WithoutProgram { owner, container, image, reason } in &applied.without_program {
+            // A step that starts such a workload reports the missing program itself.
+            if is_scaled_to_zero(objects, owner) {
                 continue;
             }
-            // Without them no step goes on, and the first says why.
-            if reason.is_some()
-                && needed.iter().any(|(workload, name)| workload == owner && name == container)
-            {
+            // Without such a container no step can go on, and the first step gives the reason.
+            let is_needed = needed_containers
+                .iter()
+                .any(|(workload, name)| workload == owner && name == container);
+            if is_needed && reason.is_some() {
                 continue;
             }
-            let reason = reason.clone().unwrap_or_else(|| {
-                format!(
-                    "nothing here stands for its image; in redis-conformance.yaml:  images: {{ \
-                     \"{image}\": /path/to/program }}"
-                )
-            });
-            self.case
-                .subject
-                .remark(format!("{owner}, container {container}{NOT_STARTED}{reason}"));
+
+            let reason = reason.clone().unwrap_or_else(|| no_program_reason(image));
+            let remark = format!("{owner}, container {container}{NOT_STARTED}{reason}");
+            self.case.subject.remark(remark);
         }
     }
 
-    /// The objects, without pods for the workloads that a later step starts.
-    fn with_servers_stopped(&self, objects: &[Object]) -> Step<Vec<Object>> {
-        let mut objects = objects.to_vec();
-        let Some(set) = &self.set else { return Ok(objects) };
-        let (roles, mut stopped) = (self.roles()?, self.services_run_as_jobs()?);
-        if !self.names_an_application() {
-            stopped.extend(
-                self.built_ins()
-                    .systems()
-                    .flat_map(|system| (system.started_on_demand)(set, &roles)),
-            );
+    /// Returns the workload and the name of each container without which Redis cannot run.
+    fn containers_that_redis_needs(&self) -> Vec<(ObjectKey, String)> {
+        match (self.set(), self.roles(), self.redis()) {
+            (Ok(set), Ok(roles), Ok(redis)) => needed(&set, &roles, &redis)
+                .iter()
+                .map(|container| (redis.workload.clone(), container.name().to_owned()))
+                .collect(),
+            _ => Vec::new(),
         }
+    }
+
+    /// Returns the objects, with zero replicas for the workloads that a later step starts.
+    fn with_later_workloads_stopped(&self, objects: &[Object]) -> Step<Vec<Object>> {
+        let mut objects = objects.to_vec();
+        let Some(set) = &self.set else {
+            return Ok(objects);
+        };
+
+        let roles = self.roles()?;
+        let mut stopped = self.services_run_as_jobs()?;
+        if !self.starts_all_applications() {
+            for system in self.built_ins().systems() {
+                stopped.extend((system.started_on_demand)(set, &roles));
+            }
+        }
+
         for object in objects.iter_mut().filter(|object| stopped.contains(&object.key())) {
             object.json["spec"]["replicas"] = json!(0);
         }
         Ok(objects)
     }
 
-    /// Whether a step names a workload or sends to a Service. That application may need any other,
-    /// so all start with Redis.
-    fn names_an_application(&self) -> bool {
-        let names_one = self.case.scenario.steps.iter().any(needs_applications);
+    /// Whether all applications start with Redis. They do if a step names a workload or sends to a
+    /// Service, because that application may need any other.
+    fn starts_all_applications(&self) -> bool {
+        let names_application = self.case.scenario.steps.iter().any(needs_applications);
         // The steps of a built-in system start its example servers when they need them. A team's
         // steps cannot.
-        !self.case.is_built_in() && (names_one || self.has_own_code())
+        !self.case.is_built_in() && (names_application || self.has_own_code())
     }
 
-    /// Whether the objects or the cluster hold something of no namespace.
-    async fn has(&mut self, objects: &[Object], kind: &str, name: &str) -> Step<bool> {
+    /// Whether a cluster-scoped object is among the objects, or exists in the cluster.
+    async fn has_cluster_object(
+        &mut self,
+        objects: &[Object],
+        kind: &str,
+        name: &str,
+    ) -> Step<bool> {
         let in_a_file = objects.iter().any(|object| object.kind() == kind && object.name() == name);
         Ok(in_a_file || self.live(kind, "", name).await?.is_some())
     }
 
-    /// The namespaces that the objects use and that neither they nor the cluster have.
+    /// Returns a Namespace object for each namespace that the objects use and that neither they nor
+    /// the cluster have.
     pub(in crate::scenario::steps) async fn namespaces_in_no_file(
         &mut self,
         objects: &[Object],
     ) -> Step<Vec<Object>> {
         let used: BTreeSet<&str> =
             objects.iter().map(Object::namespace).filter(|name| !name.is_empty()).collect();
-        let mut made = Vec::new();
+
+        let mut namespaces = Vec::new();
         for name in used {
-            if self.has(objects, "Namespace", name).await? {
+            if self.has_cluster_object(objects, "Namespace", name).await? {
                 continue;
             }
             assumed::announce(self, made_for_run(format!("namespace {name}")));
             let json =
                 json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
-            made.push(Object::made(json, Place::default()));
+            namespaces.push(Object::made(json, Place::default()));
         }
-        Ok(made)
+        Ok(namespaces)
     }
 
-    /// The storage classes that claims name and that neither the objects nor the cluster have.
-    async fn classes_in_no_file(&mut self, objects: &[Object]) -> Step<Vec<Object>> {
-        let mut made = Vec::new();
-        let absent = self.absent_class.clone();
-        let is_wanted =
-            |class: &&str| absent.as_deref() != Some(*class) && !has_volume_of(objects, class);
-        let named: BTreeSet<&str> = classes(objects).filter(is_wanted).collect();
-        for name in named {
-            if self.has(objects, "StorageClass", name).await? {
+    /// Returns a StorageClass object for each class that a claim needs and that neither the objects
+    /// nor the cluster have.
+    async fn missing_storage_classes(&mut self, objects: &[Object]) -> Step<Vec<Object>> {
+        let used: BTreeSet<&str> = classes(objects).collect();
+
+        let mut storage_classes = Vec::new();
+        for name in used {
+            let must_be_absent = self.absent_class.as_deref() == Some(name);
+            if must_be_absent || has_volume_of(objects, name) {
                 continue;
             }
-            self.target().await?.capability(crate::targets::Capability::StorageClasses).await?;
+            if self.has_cluster_object(objects, "StorageClass", name).await? {
+                continue;
+            }
+            self.target().await?.capability(Capability::StorageClasses).await?;
             assumed::announce(self, made_for_run(format!("storage class {name}")));
-            made.push(self.class(name).await?);
+            storage_classes.push(self.class(name).await?);
         }
-        Ok(made)
+        Ok(storage_classes)
     }
 
-    /// A storage class of that name, made like one that the cluster has.
+    /// Returns a StorageClass with this name, and with the provisioner of the cluster's first one.
     pub(in crate::scenario::steps) async fn class(&mut self, name: &str) -> Step<Object> {
-        let classes = self.target().await?.list("StorageClass", None).await?;
-        let like = classes
+        let existing = self.target().await?.list("StorageClass", None).await?;
+        let model = existing
             .first()
             .ok_or_else(|| Failure::broken("the cluster has no storage class to start from"))?;
         let json = json!({
-            "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": name },
-            "provisioner": like["provisioner"], "volumeBindingMode": "WaitForFirstConsumer", "reclaimPolicy": "Delete",
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": { "name": name },
+            "provisioner": model["provisioner"],
+            "volumeBindingMode": "WaitForFirstConsumer",
+            "reclaimPolicy": "Delete",
         });
         Ok(Object::made(json, Place::default()))
     }
 }
 
+fn is_scaled_to_zero(objects: &[Object], workload: &ObjectKey) -> bool {
+    objects.iter().any(|object| object.json["spec"]["replicas"] == 0 && object.key() == *workload)
+}
+
+/// Says that no program stands in for an image, and how to name one.
+fn no_program_reason(image: &str) -> String {
+    format!(
+        "nothing here stands for its image; in redis-conformance.yaml:  images: {{ \"{image}\": \
+         /path/to/program }}"
+    )
+}
+
+/// Returns the assumption for an object that the run has created because no file defines it.
 fn made_for_run(subject: String) -> Assumption {
     let text = format!("{subject} is in no file; it was made for this run");
     Assumption::harmless(Kind::Invented, subject, text)
 }
 
-/// The storage classes that claims and templates of claims name.
+/// Returns the storage classes that claims and claim templates name. A claim that names its volume
+/// does not count.
 pub(super) fn classes(objects: &[Object]) -> impl Iterator<Item = &str> {
-    let of_claims = objects
+    let claims = objects
         .iter()
         .filter(|object| object.kind() == "PersistentVolumeClaim")
         .map(|claim| &claim.json);
-    let templates = objects
-        .iter()
-        .flat_map(|object| {
-            object.json.pointer("/spec/volumeClaimTemplates").and_then(Value::as_array)
-        })
-        .flatten();
-    let prepared =
-        |claim: &&Value| claim["spec"]["volumeName"].as_str().is_some_and(|name| !name.is_empty());
-    let named = of_claims.chain(templates).filter(move |claim| !prepared(claim));
-    named
+    let templates = objects.iter().filter_map(claim_templates).flatten();
+    claims
+        .chain(templates)
+        .filter(|claim| !names_volume(claim))
         .filter_map(|claim| claim["spec"]["storageClassName"].as_str())
         .filter(|class| !class.is_empty())
 }
 
-/// Whether a volume of the objects waits for claims of the class, which then need not exist.
+fn claim_templates(object: &Object) -> Option<&Vec<Value>> {
+    object.json.pointer("/spec/volumeClaimTemplates")?.as_array()
+}
+
+fn names_volume(claim: &Value) -> bool {
+    claim["spec"]["volumeName"].as_str().is_some_and(|name| !name.is_empty())
+}
+
+/// Whether the objects have a PersistentVolume of this class. Claims bind to that volume, so the
+/// class need not exist.
 fn has_volume_of(objects: &[Object], class: &str) -> bool {
     objects.iter().any(|object| {
         object.kind() == "PersistentVolume" && object.json["spec"]["storageClassName"] == class

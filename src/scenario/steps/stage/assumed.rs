@@ -1,10 +1,12 @@
-//! Collects what a scenario assumed, and what its verdict depends on. `base::assumption` decides
-//! what follows.
+//! Collects the assumptions of a scenario, and the topics that its verdict depends on.
+//!
+//! An assumption, or "record", is one way in which the run differs from production, such as a
+//! stand-in for an image. `base::assumption` decides whether it qualifies or voids the verdict.
 
 use crate::{
     base::assumption::{Assumption, Claim, Effect, Kind, Topic, hold},
     manifest::{
-        Container, Index, Object, Workload,
+        Container, Index, ManifestSet, Object, ObjectKey, Workload,
         compose::BuiltImage,
         json::text,
         roles::{Server, Volume},
@@ -12,7 +14,7 @@ use crate::{
     rules::push_new,
     scenario::steps::{
         Circumstance, Failure, Step, needs_applications,
-        stage::{Stage, tools},
+        stage::{Stage, tools, workload::Redis},
     },
     survival::run::peers,
     targets::{Applied, image::Programs},
@@ -32,9 +34,12 @@ impl Assumed {
     }
 
     pub(crate) fn extend(&mut self, records: impl IntoIterator<Item = Assumption>) {
-        records.into_iter().for_each(|record| self.add(record));
+        for record in records {
+            self.add(record);
+        }
     }
 
+    /// Marks a topic as one that the verdict depends on.
     pub(crate) fn touch(&mut self, topic: Topic) {
         push_new(&mut self.topics, topic);
     }
@@ -48,7 +53,7 @@ impl Assumed {
         self.records.iter().rfind(|record| record.kind == kind)
     }
 
-    /// The run has shown that these records do not matter.
+    /// Removes the records of a kind, once the run has shown that they do not matter.
     pub(crate) fn withdraw(&mut self, kind: Kind) {
         self.records.retain(|record| record.kind != kind);
     }
@@ -60,60 +65,60 @@ pub(crate) fn announce(stage: &mut Stage, record: Assumption) {
     stage.assumed.add(record);
 }
 
-/// All records so far.
+/// Returns all assumptions that the scenario has made so far.
 pub(crate) fn records(stage: &Stage) -> Vec<Assumption> {
-    let mut all = Vec::new();
+    let mut records = Vec::new();
     if !stage.case.subject.repaired_errors().is_empty() {
-        all.push(Assumption::new(
-            Kind::RepairedCopy,
-            Effect::Helps,
-            "manifests",
-            "a repaired copy of the manifests ran",
-        ));
+        let text = "a repaired copy of the manifests ran";
+        records.push(Assumption::new(Kind::RepairedCopy, Effect::Helps, "manifests", text));
     }
-    if let Some((namespace, place)) = stage.set.as_ref().and_then(|set| set.inferred_namespace()) {
-        let of_host = || {
-            format!(
-                "the objects name no namespace, and ran in {namespace}, as the host name at \
-                 {place} suggests"
-            )
-        };
-        let text =
-            stage.set.as_ref().and_then(|set| set.unstated_namespace()).unwrap_or_else(of_host);
-        all.push(Assumption::new(
-            Kind::Invented,
-            Effect::Helps,
-            format!("the namespace {namespace}"),
-            text,
-        ));
+    if let Some(set) = &stage.set {
+        records.extend(inferred_namespace_record(set));
     }
-    all.extend_from_slice(&stage.assumed.records);
-    let (Ok(applied), Ok(roles)) = (stage.applied(), stage.roles()) else { return all };
-    for without in applied
-        .without_program
-        .iter()
-        .filter(|without| roles.servers().any(|server| server.id.workload == without.owner))
-    {
-        let text = format!("the container {} of {} did not run", without.container, without.owner);
-        all.push(Assumption::new(Kind::WithoutContainer, Effect::Helps, &without.container, text));
+    records.extend_from_slice(&stage.assumed.records);
+
+    let Ok(applied) = stage.applied() else { return records };
+    for left_out in &applied.without_program {
+        if runs_server(stage, &left_out.owner) {
+            let container = &left_out.container;
+            let text = format!("the container {container} of {} did not run", left_out.owner);
+            records.push(Assumption::new(Kind::WithoutContainer, Effect::Helps, container, text));
+        }
     }
-    all
+    records
 }
 
-/// What limits the tick of a scenario whose steps have passed. A failure means that there is no
-/// tick.
+/// Returns a record if the namespace of the objects had to be guessed.
+fn inferred_namespace_record(set: &ManifestSet) -> Option<Assumption> {
+    let (namespace, place) = set.inferred_namespace()?;
+    let text = set.unstated_namespace().unwrap_or_else(|| {
+        format!(
+            "the objects name no namespace, and ran in {namespace}, as the host name at {place} \
+             suggests"
+        )
+    });
+    Some(Assumption::new(Kind::Invented, Effect::Helps, format!("the namespace {namespace}"), text))
+}
+
+/// Whether the workload runs a Redis or a Sentinel.
+fn runs_server(stage: &Stage, workload: &ObjectKey) -> bool {
+    stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.workload == *workload))
+}
+
+/// Returns the qualifiers that limit the pass of a scenario whose steps have all passed. Fails if
+/// an assumption voids the pass.
 pub(crate) fn hold_pass(stage: &Stage) -> Step<Vec<Qualifier>> {
     let mut topics = topics_of_steps(stage);
     topics.push(Topic::Start);
     match hold(Claim::Pass, &topics, &records(stage)) {
-        Ok(named) => Ok(named.into_iter().map(Qualifier::of).collect()),
+        Ok(relevant) => Ok(relevant.into_iter().map(Qualifier::of).collect()),
         Err(record) => Err(Failure::skipped(&record.text).due_to(Some(Circumstance::Assumption))),
     }
 }
 
-/// The same failure, which is no violation if a record can explain it.
-pub(crate) fn hold_failure(stage: &Stage, failure: Failure, is_of_start: bool) -> Failure {
-    let topics = if is_of_start { vec![Topic::Start] } else { topics_of_steps(stage) };
+/// Returns the failure, downgraded from a violation if an assumption can explain it.
+pub(crate) fn hold_failure(stage: &Stage, failure: Failure, is_failed_start: bool) -> Failure {
+    let topics = if is_failed_start { vec![Topic::Start] } else { topics_of_steps(stage) };
     match hold(Claim::Failure, &topics, &records(stage)) {
         Err(record) if failure.is_violation() => {
             failure.held_against(Some(record.clone())).due_to(Some(Circumstance::Assumption))
@@ -122,29 +127,35 @@ pub(crate) fn hold_failure(stage: &Stage, failure: Failure, is_of_start: bool) -
     }
 }
 
+/// Whether an assumption may be the reason that Redis does not start.
 pub(crate) fn can_explain_failed_start(stage: &Stage) -> bool {
     hold(Claim::Failure, &[Topic::Start], &records(stage)).is_err()
 }
 
+/// Returns the topics that the steps have marked, and those that follow from their faults.
 fn topics_of_steps(stage: &Stage) -> Vec<Topic> {
     let case = &stage.case;
-    let steps = &case.scenario.steps;
     let mut topics = stage.assumed.topics.clone();
+
     if case.injected().any(|event| event.spec().graceful) {
         topics.push(Topic::Stop);
     }
-    if topics.contains(&Topic::Stop)
-        && !stage.redis().is_ok_and(|redis| redis.role.server.config.is_on("appendonly", false))
-    {
+    if topics.contains(&Topic::Stop) && !has_append_only_file(stage) {
         topics.push(Topic::LastSave);
     }
     if case.injected().any(|event| event.traits().fills.is_some()) {
         topics.push(Topic::Capacity);
     }
+
+    let steps = &case.scenario.steps;
     if case.runs_applications() || stage.has_own_code() || steps.iter().any(needs_applications) {
         topics.push(Topic::Applications);
     }
     topics
+}
+
+fn has_append_only_file(stage: &Stage) -> bool {
+    stage.redis().is_ok_and(|redis| redis.role.server.config.is_on("appendonly", false))
 }
 
 /// Whether programs of this machine run in place of the image, without the user having chosen them.
@@ -153,8 +164,8 @@ pub(crate) fn is_stand_in(stage: &Stage, applied: &Applied, image: &str) -> bool
         && !Programs::is_configured(&stage.case.subject.config.images, image)
 }
 
-/// A record for each setting on which the image of a server would exit, and with which a stand-in
-/// starts.
+/// Returns a record for each setting that is too new for the server's image. The image would exit
+/// on such a setting, while its stand-in starts.
 pub(crate) fn of_later_settings(image: &str, server: &Server) -> Vec<Assumption> {
     let config = &server.config;
     let settings = config.names().filter(|name| config.unknown(name).is_none());
@@ -165,8 +176,10 @@ pub(crate) fn of_later_settings(image: &str, server: &Server) -> Vec<Assumption>
         .map(String::as_str);
 
     let mut records = Vec::new();
-    for name in settings.chain(sentinel_options).filter(|name| server.id.image.lacks_setting(name))
-    {
+    for name in settings.chain(sentinel_options) {
+        if !server.id.image.lacks_setting(name) {
+            continue;
+        }
         let place = server.place_of_setting(name);
         let text = format!(
             "{image} is too old for `{name}` ({place}), and only its stand-in starts with it; \
@@ -177,139 +190,159 @@ pub(crate) fn of_later_settings(image: &str, server: &Server) -> Vec<Assumption>
     records
 }
 
-/// The records that follow from applying these objects.
+/// Returns the records that follow from applying these objects.
 pub(crate) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -> Vec<Assumption> {
     let mut records = applied.assumed.clone();
-    for container in
-        objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers())
-    {
-        records.extend(of_image(stage, applied, &container));
+    for container in all_containers(objects) {
+        records.extend(image_record(stage, applied, &container));
     }
-    for object in objects.iter().filter(|object| {
-        applied.without_program.iter().all(|without| without.owner != object.key())
-    }) {
+    records.extend(ignored_application_fields(applied, objects));
+
+    // The remaining records need a Redis under test.
+    let Ok(set) = stage.set() else { return records };
+    let Ok(roles) = stage.roles() else { return records };
+    let Ok(redis) = stage.redis() else { return records };
+    let servers: Vec<&Server> = if stage.case.tagged_event().is_some() {
+        peers(&roles, &redis.role).into_iter().map(|(server, _)| server).collect()
+    } else {
+        roles.servers().collect()
+    };
+    let is_server =
+        |object: &Object| servers.iter().any(|server| server.id.workload == object.key());
+
+    for container in all_containers(objects) {
+        if is_stand_in(stage, applied, text(container.json, "/image")) {
+            records.extend(tools::record(&set, &container, is_server(container.workload.object)));
+        }
+    }
+    for object in objects {
+        if is_server(object) {
+            records.extend(object.ignored_fields());
+        }
+    }
+    if let Ok(written) = stage.written() {
+        let index = Index::of(&written);
+        for server in &servers {
+            records.extend(roles.assumed_empty_volumes(&index, server));
+        }
+    }
+    records.extend(image_volume_record(stage, applied, objects, &redis));
+    records
+}
+
+fn all_containers(objects: &[Object]) -> impl Iterator<Item = Container<'_>> {
+    objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers())
+}
+
+/// Returns the records for the Compose fields that the run ignores in the applications it started.
+fn ignored_application_fields(applied: &Applied, objects: &[Object]) -> Vec<Assumption> {
+    let mut records = Vec::new();
+    for object in objects {
+        if applied.without_program.iter().any(|left_out| left_out.owner == object.key()) {
+            continue;
+        }
         for record in object.ignored_fields_of_application() {
             if record.effect == Effect::Decides && record.topic == Topic::Any {
-                records.push(
-                    Assumption { effect: Effect::Hinders, ..record.clone() }
-                        .about(Topic::Applications),
-                );
+                let hindering = Assumption { effect: Effect::Hinders, ..record.clone() };
+                records.push(hindering.about(Topic::Applications));
             }
             records.push(record.in_application());
         }
     }
-    let (Ok(set), Ok(roles), Ok(redis)) = (stage.set(), stage.roles(), stage.redis()) else {
-        return records;
-    };
-    let servers = if stage.case.tagged_event().is_some() {
-        peers(&roles, &redis.role).into_iter().map(|(server, _)| server).collect()
-    } else {
-        Vec::from_iter(roles.servers())
-    };
-    for container in
-        objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers())
-    {
-        if is_stand_in(stage, applied, text(container.json, "/image")) {
-            let is_of_server =
-                servers.iter().any(|server| server.id.workload == container.workload.object.key());
-            records.extend(tools::record(&set, &container, is_of_server));
-        }
-    }
-    for object in objects
-        .iter()
-        .filter(|object| servers.iter().any(|server| server.id.workload == object.key()))
-    {
-        records.extend(object.ignored_fields());
-    }
-    if let Ok(written) = stage.written() {
-        let index = Index::of(&written);
-        records
-            .extend(servers.iter().flat_map(|server| roles.assumed_empty_volumes(&index, server)));
-    }
-    let id = &redis.role.server.id;
-    let Some(container) = objects
-        .iter()
-        .find(|object| object.key() == id.workload)
-        .and_then(|object| object.at(&id.pointer))
-    else {
-        return records;
-    };
-    let image = text(container, "/image");
-    let needs_volume_of_image = container["securityContext"]["readOnlyRootFilesystem"] == true
-        && redis.role.data.volume == Volume::Container;
-    if needs_volume_of_image
-        && id.image.declares_data_volume().is_none()
-        && is_stand_in(stage, applied, image)
-    {
-        let text = format!(
-            "the root is read-only, and the run assumes that {image} declares /data as a volume; \
-             mount a volume there"
-        );
-        records.push(Assumption::new(
-            Kind::StandIn,
-            Effect::Helps,
-            "the volume of the image",
-            text,
-        ));
-    }
     records
 }
 
-fn of_image(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Option<Assumption> {
-    let image = text(container.json, "/image");
-    let service = container.workload.object;
-    if is_stand_in(stage, applied, image) && service.is_built() {
-        return Some(without_dockerfile(stage, service, image));
+/// Returns a record if Redis can write its data only to a volume that its image declares, and the
+/// run cannot tell whether the real image declares one.
+fn image_volume_record(
+    stage: &Stage,
+    applied: &Applied,
+    objects: &[Object],
+    redis: &Redis,
+) -> Option<Assumption> {
+    let id = &redis.role.server.id;
+    let workload = objects.iter().find(|object| object.key() == id.workload)?;
+    let container = workload.at(&id.pointer)?;
+    let image = text(container, "/image");
+
+    let has_read_only_root = container["securityContext"]["readOnlyRootFilesystem"] == true;
+    let needs_image_volume = has_read_only_root && redis.role.data.volume == Volume::Container;
+    let is_assumed = needs_image_volume
+        && id.image.declares_data_volume().is_none()
+        && is_stand_in(stage, applied, image);
+    if !is_assumed {
+        return None;
     }
-    if is_stand_in(stage, applied, image) {
-        return Some(Assumption::new(
-            Kind::StandIn,
-            Effect::None,
-            image,
-            format!("programs of this machine ran in place of {image}"),
-        ));
-    }
-    let is_server = || {
-        stage
-            .roles()
-            .is_ok_and(|roles| roles.servers().any(|server| server.id.image == container.image()))
-    };
-    if !applied.stand_ins.contains(image) {
-        let is_built = service.is_built() || BuiltImage::of(image).is_some();
-        if !is_built || applied.without_program.iter().any(|without| without.owner == service.key())
-        {
-            return None;
-        }
-        let name = BuiltImage::of(image).map_or_else(|| image.to_owned(), |built| built.name());
-        let text = format!(
-            "the image {name} may be older than its sources; run `docker compose build` after \
-             each change"
-        );
-        let record = Assumption::new(
-            Kind::Caveat,
-            Effect::Helps,
-            format!("with {name} as last built"),
-            text,
-        );
-        return Some(if is_server() { record } else { record.about(Topic::Applications) });
-    }
-    let effect = if is_server() { Effect::None } else { Effect::Helps };
-    let text = format!("a program of `images:` in the config file ran in place of {image}");
-    Some(Assumption::new(Kind::OwnProgram, effect, image, text).about(Topic::Applications))
+
+    let text = format!(
+        "the root is read-only, and the run assumes that {image} declares /data as a volume; mount \
+         a volume there"
+    );
+    Some(Assumption::new(Kind::StandIn, Effect::Helps, "the volume of the image", text))
 }
 
-/// The record for a built Compose service whose `image` has the name of one with a stand-in.
-fn without_dockerfile(stage: &Stage, service: &Object, image: &str) -> Assumption {
+/// Returns a record if something else ran in place of the container's image, or if the image is
+/// built locally and may be stale.
+fn image_record(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Option<Assumption> {
+    let image = text(container.json, "/image");
+    let service = container.workload.object;
+
+    if is_stand_in(stage, applied, image) {
+        if service.is_built() {
+            return Some(skipped_dockerfile_record(stage, service, image));
+        }
+        let text = format!("programs of this machine ran in place of {image}");
+        return Some(Assumption::new(Kind::StandIn, Effect::None, image, text));
+    }
+
+    if applied.stand_ins.contains(image) {
+        let effect = if has_server_image(stage, container) { Effect::None } else { Effect::Helps };
+        let text = format!("a program of `images:` in the config file ran in place of {image}");
+        let record = Assumption::new(Kind::OwnProgram, effect, image, text);
+        return Some(record.about(Topic::Applications));
+    }
+
+    let is_built = service.is_built() || BuiltImage::of(image).is_some();
+    if !is_built || applied.without_program.iter().any(|left_out| left_out.owner == service.key()) {
+        return None;
+    }
+    let record = stale_image_record(image);
+    if has_server_image(stage, container) {
+        Some(record)
+    } else {
+        Some(record.about(Topic::Applications))
+    }
+}
+
+/// Whether a Redis or a Sentinel uses the same image as this container.
+fn has_server_image(stage: &Stage, container: &Container<'_>) -> bool {
+    let Ok(roles) = stage.roles() else { return false };
+    roles.servers().any(|server| server.id.image == container.image())
+}
+
+/// Returns the record for a locally built image, which may be older than its sources.
+fn stale_image_record(image: &str) -> Assumption {
+    let name = match BuiltImage::of(image) {
+        Some(built) => built.name(),
+        None => image.to_owned(),
+    };
+    let text = format!(
+        "the image {name} may be older than its sources; run `docker compose build` after each \
+         change"
+    );
+    Assumption::new(Kind::Caveat, Effect::Helps, format!("with {name} as last built"), text)
+}
+
+/// Returns the record for a Compose service with a `build`, whose `image` is named like an image
+/// that has a stand-in. The stand-in ran, and the Dockerfile was not used.
+fn skipped_dockerfile_record(stage: &Stage, service: &Object, image: &str) -> Assumption {
     let name = service.written_name();
     let phrase = format!("without the Dockerfile of {name}");
     let text = format!(
         "a stand-in for {image} ran {phrase}; run `docker compose build {name}`, and let the run \
          use Docker's images"
     );
-    if stage
-        .roles()
-        .is_ok_and(|roles| roles.servers().any(|server| server.id.workload == service.key()))
-    {
+    if runs_server(stage, &service.key()) {
         return Assumption::new(Kind::StandIn, Effect::Decides, image, text);
     }
     Assumption::new(Kind::Caveat, Effect::Helps, phrase, text).about(Topic::Applications)

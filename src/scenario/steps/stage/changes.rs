@@ -3,14 +3,17 @@
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
-    manifest::{Difference, Index, ManifestSet, Object, Roles, Workload, mentions_redis},
+    manifest::{
+        Difference, Index, ManifestSet, Object, Roles, Workload, mentions_redis, roles::Server,
+    },
 };
 use serde_json::Value;
 
 /// The name of the volume and the folder that the variant `tls` adds.
-const OF_TLS: &str = "redis-conformance-tls";
+const TLS_VOLUME: &str = "redis-conformance-tls";
 const MIN_REPLICAS: &str = "min-replicas-to-write";
-/// Fields by a part of their pointer, each with its name in a report. The first that fits counts.
+/// Pairs of a part of a field's JSON pointer and the field's name in a report. The first match
+/// wins.
 const FIELDS: [(&str, &str); 10] = [
     ("/spec/replicas", "replica count"),
     ("/storageClassName", "storage class"),
@@ -24,56 +27,61 @@ const FIELDS: [(&str, &str); 10] = [
     ("/lifecycle", "hook"),
 ];
 
-/// One record for each setting and field that differs. A step may apply only some of the objects.
+/// Returns an assumption for each Redis setting and each field that differs. A step may apply only
+/// some of the objects.
 pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption> {
     let index = Index::of(read);
-    let is_as_read =
+    let is_unchanged =
         |object: &Object| index.get(&object.key()).is_some_and(|known| known.json == object.json);
-    if applied.iter().all(is_as_read) {
+    if applied.iter().all(is_unchanged) {
         return Vec::new();
     }
+
     let mut changed = read.clone();
     changed.objects.retain(|known| applied.iter().all(|object| object.key() != known.key()));
     changed.objects.extend_from_slice(applied);
-    let settings = of_settings(read, &changed);
+    let settings = changed_settings(read, &changed);
+
     let mut records = Vec::new();
-    for difference in read
-        .differences(&changed)
-        .iter()
-        .filter(|difference| settings.is_empty() || !holds_settings(difference))
-    {
+    for difference in &read.differences(&changed) {
+        // The records of the settings describe this difference already.
+        if !settings.is_empty() && holds_settings(difference) {
+            continue;
+        }
         let kind = if is_removal(difference) { Kind::Removed } else { Kind::Added };
         let text = match difference.pointer.as_str() {
             "" => format!("the run added {}", difference.key),
             field => format!("the run changed {field} of {}", difference.key),
         };
-        records.push(Assumption::new(kind, Effect::Helps, name(difference), text));
+        records.push(Assumption::new(kind, Effect::Helps, name_in_report(difference), text));
     }
     records.extend(settings);
     records
 }
 
-/// One record for each object that was made or changed to fit the cluster. `invented` says where
-/// that can decide a verdict.
+/// Returns an assumption for each object that was created or changed to fit the cluster. The module
+/// `invented` handles the cases in which that can decide a verdict.
 pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<Assumption> {
     let written = Index::of(written);
     let mut records = Vec::new();
     for object in &completed.objects {
-        let text = match written.get(&object.key()) {
+        let original = written.get(&object.key());
+        let text = match original {
             None => format!("{} is in no file, and was made for this run", object.subject()),
-            Some(known) if known.json != object.json => {
+            Some(original) if original.json != object.json => {
                 format!("{} was changed to fit this cluster", object.subject())
             }
             Some(_) => continue,
         };
         records.push(Assumption::harmless(Kind::Invented, object.subject(), text));
-        records.extend(written.get(&object.key()).and_then(of_runtime));
+        records.extend(original.and_then(ignored_runtime_class));
     }
     records
 }
 
-/// Every pod runs in the usual container runtime.
-fn of_runtime(written: &Object) -> Option<Assumption> {
+/// Returns an assumption if the workload asks for a RuntimeClass, because every pod runs in the
+/// default container runtime.
+fn ignored_runtime_class(written: &Object) -> Option<Assumption> {
     let workload = Workload::of(written)?;
     let name = written.str_at(&format!("{}/runtimeClassName", workload.pod_spec()))?;
     let text = format!(
@@ -81,44 +89,46 @@ fn of_runtime(written: &Object) -> Option<Assumption> {
         written.subject()
     );
     let record = Assumption::new(Kind::Ignored, Effect::Helps, "`runtimeClassName`", text);
+
     let has_redis =
         workload.containers().any(|container| mentions_redis(&container.image().repository));
     Some(if has_redis { record } else { record.in_application() })
 }
 
-fn of_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
-    let old = Roles::of(read);
+/// Returns an assumption for each setting of a Redis or a Sentinel that the run changed.
+fn changed_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
+    let old_roles = Roles::of(read);
+    let new_roles = Roles::of(changed);
+
     let mut records = Vec::new();
-    for server in Roles::of(changed).servers() {
-        let Some(before) = old.servers().find(|before| {
-            before.id.workload == server.id.workload && before.id.name == server.id.name
-        }) else {
-            continue;
-        };
-        for setting in server.config.changed_since(&before.config) {
+    for server in new_roles.servers() {
+        let is_same_container =
+            |old: &&Server| old.id.workload == server.id.workload && old.id.name == server.id.name;
+        let Some(old_server) = old_roles.servers().find(is_same_container) else { continue };
+
+        for setting in server.config.changed_since(&old_server.config) {
             if setting == MIN_REPLICAS && server.config.value(setting) == Some("0") {
-                records.extend(before.config.value(setting).map(without_min_replicas));
-                continue;
+                records.extend(old_server.config.value(setting).map(min_replicas_turned_off));
+            } else {
+                records.push(changed_setting(server, setting));
             }
-            let subject = match setting {
-                "requirepass" | "masterauth" => "password".to_owned(),
-                _ if setting.starts_with("tls-") || setting == "port" && server.tls.is_some() => {
-                    "TLS".to_owned()
-                }
-                _ => format!("`{setting}`"),
-            };
-            records.push(Assumption::new(
-                Kind::Added,
-                Effect::Helps,
-                subject,
-                format!("the run set `{setting}` of {}", server.id.workload),
-            ));
         }
     }
     records
 }
 
-fn without_min_replicas(written: &str) -> Assumption {
+fn changed_setting(server: &Server, setting: &str) -> Assumption {
+    let is_tls = setting.starts_with("tls-") || (setting == "port" && server.tls.is_some());
+    let subject = match setting {
+        "requirepass" | "masterauth" => "password".to_owned(),
+        _ if is_tls => "TLS".to_owned(),
+        _ => format!("`{setting}`"),
+    };
+    let text = format!("the run set `{setting}` of {}", server.id.workload);
+    Assumption::new(Kind::Added, Effect::Helps, subject, text)
+}
+
+fn min_replicas_turned_off(written: &str) -> Assumption {
     let text = format!(
         "the run turned `{MIN_REPLICAS} {written}` off: with it, a Redis without replicas refuses \
          every write"
@@ -126,34 +136,46 @@ fn without_min_replicas(written: &str) -> Assumption {
     Assumption::new(Kind::Caveat, Effect::Helps, format!("with `{MIN_REPLICAS}` turned off"), text)
 }
 
-fn holds_settings(Difference { key, pointer, .. }: &Difference) -> bool {
+/// Whether the changed field can hold Redis settings: a container's command line, or a part of a
+/// ConfigMap or Secret.
+fn holds_settings(difference: &Difference) -> bool {
+    let Difference { key, pointer, .. } = difference;
     let is_command = pointer.split('/').any(|part| part == "args" || part == "command")
         && !pointer.contains("/exec/");
-    is_command || ["ConfigMap", "Secret"].contains(&key.kind.as_str()) && !pointer.is_empty()
+    let is_config = ["ConfigMap", "Secret"].contains(&key.kind.as_str()) && !pointer.is_empty();
+    is_command || is_config
 }
 
 fn is_removal(difference: &Difference) -> bool {
     match (&difference.before, &difference.after) {
         (Some(Value::Array(before)), Some(Value::Array(after))) => after.len() < before.len(),
-        // One kind of volume replaces another.
+        // A field that disappears from a volume was replaced by another kind of volume.
         (_, after) => after.is_none() && !difference.pointer.contains("/volumes/"),
     }
 }
 
-fn name(difference: &Difference) -> &str {
+/// Returns the word or two by which a report refers to a difference.
+fn name_in_report(difference: &Difference) -> &str {
     let Difference { key, pointer, after, .. } = difference;
+    if after.as_ref().is_some_and(|value| value.to_string().contains(TLS_VOLUME)) {
+        return "TLS";
+    }
+
+    // An empty pointer stands for the whole object.
     match (key.kind.as_str(), pointer.as_str()) {
-        _ if after.as_ref().is_some_and(|value| value.to_string().contains(OF_TLS)) => "TLS",
         ("NetworkPolicy", _) => "policy",
         ("PersistentVolumeClaim", "") => "claim",
         (kind @ "Secret", _) | (kind, "") => kind,
         _ if holds_settings(difference) => "settings",
-        _ => match FIELDS.iter().find(|(part, _)| pointer.contains(part)) {
-            Some((_, name)) => name,
-            None => {
-                pointer.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default()
-            }
-        },
+        _ => field_name(pointer),
+    }
+}
+
+/// Returns the name from [`FIELDS`], or else the last part of the pointer that is not a list index.
+fn field_name(pointer: &str) -> &str {
+    match FIELDS.iter().find(|(part, _)| pointer.contains(part)) {
+        Some((_, name)) => name,
+        None => pointer.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default(),
     }
 }
 

@@ -6,7 +6,7 @@ use crate::{
         assumption::{Assumption, Kind},
         wait::{Look, Until, watched},
     },
-    manifest::{Object, ObjectKey, Place, Roles, Workload},
+    manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
     rules::{
         Lack, StandIn,
         crash::{Diagnosis, FailedPod, end_of, image_of, key_of_an_operator},
@@ -20,102 +20,80 @@ use crate::{
     },
     survival::{fault::key_of, wordings::Logged},
     targets::{
-        Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
+        Applied, Capability, ContainerRef, Obstacle, RESTARTS, Target, permanent_obstacle,
         status::{ContainerKind, ContainerStatus},
     },
 };
-use std::{collections::BTreeSet, future::Future, time::Duration};
+use serde_json::Value;
+use std::{cell::RefCell, collections::BTreeSet, future::Future, sync::Arc, time::Duration};
 
-/// Longer than any wait beside which programs are watched.
-const ALL_THE_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+/// The timeout of a watch. It is longer than any wait that the watch accompanies.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// An init container that misses the same tool this often is taken to wait for it in a loop.
 const REPEATS: usize = 5;
 
 impl Stage {
-    /// Waits for `wait`, but ends as soon as a container of these workloads cannot start.
+    /// Awaits `wait`, but fails as soon as a container of these workloads cannot start.
     pub(crate) async fn while_these_start<T>(
         &mut self,
         workloads: &[ObjectKey],
         wait: impl Future<Output = Step<T>>,
     ) -> Step<T> {
-        let (target, set, roles) = (self.target().await?, self.set()?, self.roles()?);
+        let target = self.target().await?;
+        let set = self.set()?;
+        let roles = self.roles()?;
+
         let missing_tool = self.missing_tool(workloads.iter().cloned().collect()).await?;
-        let poll = || async {
-            for workload in workloads.iter().filter_map(|key| set.get(key).and_then(Workload::of)) {
-                // A procedure may shut a server down and start it again.
-                let is_server =
-                    roles.servers().any(|server| server.id.workload == workload.object.key());
-                for pod in pods_of(target.as_ref(), &workload.object.key())
-                    .await?
-                    .iter()
-                    .filter(|pod| !is_terminating(pod))
-                {
-                    let crash = workload
-                        .containers()
-                        .find_map(|container| permanent_obstacle(pod, container.name(), RESTARTS));
-                    if let Some(obstacle) = crash.or_else(|| {
-                        ContainerStatus::only(pod).stays_stopped().filter(|_| !is_server)
-                    }) {
-                        return Ok(Look::Ready((workload.object, key_of(pod).name, obstacle)));
-                    }
-                }
-            }
-            Ok(Look::NotYet("all start".into()))
-        };
-        let ended = Until::within(ALL_THE_TIME).on(target.changes()).every(Duration::from_secs(1));
-        let (object, pod, obstacle) = tokio::select! {
+        let poll = || find_blocked_pod(target.as_ref(), &set, &roles, workloads);
+        let blocked_pod = Until::within(WATCH_TIMEOUT)
+            .on(target.changes())
+            .every(Duration::from_secs(1))
+            .met("a program that does not start", poll);
+
+        let blocked = tokio::select! {
             biased;
-            answer = wait => return answer,
-            missing = missing_tool => return Err(missing?),
-            ended = watched(drop, ended.met::<_, Failure, _>("a program that does not start", poll)) => ended?,
+            result = wait => return result,
+            failure = missing_tool => return Err(failure?),
+            blocked = watched(drop, blocked_pod) => blocked?,
         };
-        Err(self.not_started(object, &pod, &obstacle).await)
+        Err(self.not_started(blocked.workload, &blocked.name, &blocked.obstacle).await)
     }
 
-    /// A wait that ends when a start script of these workloads keeps calling a tool that the
-    /// stand-in for its image lacks.
+    /// Returns a future that ends when a start script of these workloads keeps calling a tool that
+    /// the stand-in for its image lacks.
     pub(in crate::scenario::steps) async fn missing_tool(
         &mut self,
         workloads: BTreeSet<ObjectKey>,
     ) -> Step<impl Future<Output = Step<Failure>> + use<>> {
-        let (target, set, roles) = (self.target().await?, self.set()?, self.roles()?);
-        let applied = self.applied().cloned().unwrap_or_default();
-        // Progress shows the wait beside which this one runs.
-        Ok(watched(drop, async move {
-            let started = std::cell::RefCell::new(BTreeSet::new());
-            let poll = || async {
-                for object in workloads.iter().filter_map(|workload| set.get(workload)) {
-                    for container in
-                        starting_containers(target.as_ref(), &object.key(), &roles).await?
-                    {
-                        let Some((image, place)) = image_of(object, &container.container) else {
-                            continue;
-                        };
-                        let Some(stand_in) = StandIn::applied(&applied, &image)
-                            .filter(|_| !started.borrow().contains(&container))
-                        else {
-                            continue;
-                        };
-                        // Its pod may be gone by now.
-                        let Ok(log) = target.logs(&container, false).await else { continue };
-                        let log = String::from_utf8_lossy(&log);
-                        if Logged::Started.is_in(&log) {
-                            started.borrow_mut().insert(container);
-                        } else if let Some(lack) = repeated_miss(stand_in, &log) {
-                            return Ok(Look::Ready(needs_image(lack, &place)));
-                        }
-                    }
-                }
-                Ok(Look::NotYet("no tool is missing".into()))
-            };
-            Until::within(ALL_THE_TIME)
-                .every(Duration::from_secs(2))
-                .met("an init container that lacks a tool", poll)
-                .await
-        }))
+        let watch = MissingToolWatch {
+            target: self.target().await?,
+            set: self.set()?,
+            roles: self.roles()?,
+            applied: self.applied().cloned().unwrap_or_default(),
+            workloads,
+            started: RefCell::default(),
+        };
+        // `drop` hides this wait from the progress display, which shows the caller's main wait.
+        Ok(watched(drop, watch.run()))
     }
 
-    /// The failure for a container of this workload that does not start.
+    /// Returns the failure for the first of these pods in which the container cannot start. `None`
+    /// if there is no such pod.
+    pub(super) async fn container_start_failure(
+        &mut self,
+        workload: &Object,
+        pods: &[Value],
+        container: &str,
+    ) -> Option<Failure> {
+        for pod in pods {
+            if let Some(obstacle) = ContainerStatus::of(pod, container).obstacle(false, RESTARTS) {
+                return Some(self.not_started(workload, &key_of(pod).name, &obstacle).await);
+            }
+        }
+        None
+    }
+
+    /// Diagnoses why a container of the workload `object` does not start, and returns the failure.
     pub(in crate::scenario::steps) async fn not_started(
         &mut self,
         object: &Object,
@@ -126,27 +104,34 @@ impl Stage {
             Ok(roles) => roles,
             Err(failure) => return failure,
         };
-        let name = obstacle.ending.clone().unwrap_or_default();
         let container = ContainerRef {
             namespace: object.namespace().to_owned(),
             pod: pod.to_owned(),
-            container: name,
+            container: obstacle.ending.clone().unwrap_or_default(),
         };
         let log =
             if obstacle.ending.is_some() { self.log_tail(&container).await } else { Vec::new() };
         let applied = self.applied().cloned().unwrap_or_default();
         let failed =
             FailedPod { workload: object, roles: &roles, applied: &applied, obstacle, log };
+        self.diagnosed_start_failure(&failed, &container.container).await
+    }
+
+    /// Turns the diagnosis of a failed pod into the failure of a step.
+    async fn diagnosed_start_failure(&self, failed: &FailedPod<'_>, container: &str) -> Failure {
+        let object = failed.workload;
+        let obstacle = failed.obstacle;
         let title = match &obstacle.ending {
             Some(name) => format!("container {name} of {} does not start", object.key()),
             None => format!("a container of {} cannot be created", object.key()),
         };
+
         match failed.diagnose() {
             Diagnosis::Runtime(text) => Failure::broken(text),
             Diagnosis::StandIn { lack, place } => needs_image(lack, &place),
             Diagnosis::NoTools { image, place } => needs_tools(&image, &place),
-            // A complete set has stand-ins for what it needs from outside, so there a missing
-            // object is a mistake.
+            // A complete set has stand-ins for all that it needs from outside, so only there is a
+            // missing object a mistake.
             Diagnosis::NotCreated { cause, place } if obstacle.missing && !self.is_complete => {
                 let text =
                     format!("{}, at {place}; add what is missing to the manifests", cause.text);
@@ -163,44 +148,150 @@ impl Stage {
                     .held_against(record)
             }
             Diagnosis::Exits { cause, place } => {
-                let log = if failed.log.is_empty() {
-                    "it says nothing".to_owned()
-                } else {
-                    format!("its log: {}", failed.log.join(" / "))
-                };
                 // The kubelet's error names a program that is missing.
-                let output: Vec<String> =
-                    failed.log.iter().chain([&obstacle.words]).cloned().collect();
-                let of_file = self.record_of_file(object, &container.container, &output).await;
+                let mut output = failed.log.clone();
+                output.push(obstacle.words.clone());
+                let file_record = self.record_of_file(object, container, &output).await;
+
+                let log = quote_log(&failed.log);
                 let failure = Failure::violated(format!("{}, at {place}; {log}", cause.text))
                     .titled(&title)
                     .standing_at([place])
                     .caused_by(cause);
-                self.record_of_crash(&object.key())
-                    .map_or_else(|broken| broken, |record| failure.held_against(record.or(of_file)))
+                match self.record_of_crash(&object.key()) {
+                    Ok(crash_record) => failure.held_against(crash_record.or(file_record)),
+                    Err(broken) => broken,
+                }
             }
         }
     }
 
-    /// The end of what a container wrote, without its times; nothing where it wrote nothing.
+    /// Returns the last lines of a container's log, without timestamps. Falls back to the log of
+    /// its previous run, and is empty if neither has any.
     async fn log_tail(&mut self, container: &ContainerRef) -> Vec<String> {
         let Ok(target) = self.target().await else { return Vec::new() };
         for previous in [false, true] {
             let Ok(log) = target.logs(container, previous).await else { continue };
-            let words = end_of(&String::from_utf8_lossy(&log));
-            if !words.is_empty() {
-                return words;
+            let lines = end_of(&String::from_utf8_lossy(&log));
+            if !lines.is_empty() {
+                return lines;
             }
         }
         Vec::new()
     }
 }
 
+/// A pod with a container that cannot start.
+struct BlockedPod<'s> {
+    workload: &'s Object,
+    name: String,
+    obstacle: Obstacle,
+}
+
+/// Polls once for a pod of these workloads that cannot start.
+async fn find_blocked_pod<'s>(
+    target: &dyn Target,
+    set: &'s ManifestSet,
+    roles: &Roles,
+    workloads: &[ObjectKey],
+) -> Step<Look<BlockedPod<'s>>> {
+    for key in workloads {
+        let Some(workload) = set.get(key).and_then(Workload::of) else { continue };
+        let pods = pods_of(target, &workload.object.key()).await?;
+        for pod in pods.iter().filter(|pod| !is_terminating(pod)) {
+            if let Some(obstacle) = start_obstacle(pod, &workload, roles) {
+                let name = key_of(pod).name;
+                return Ok(Look::Ready(BlockedPod { workload: workload.object, name, obstacle }));
+            }
+        }
+    }
+    Ok(Look::NotYet("all start".into()))
+}
+
+/// Returns the obstacle that keeps a pod of the workload from starting for good, if there is one.
+fn start_obstacle(pod: &Value, workload: &Workload<'_>, roles: &Roles) -> Option<Obstacle> {
+    let crash = workload
+        .containers()
+        .find_map(|container| permanent_obstacle(pod, container.name(), RESTARTS));
+    if crash.is_some() {
+        return crash;
+    }
+
+    // A procedure may shut a server down and start it again.
+    let is_server = roles.servers().any(|server| server.id.workload == workload.object.key());
+    if is_server { None } else { ContainerStatus::only(pod).stays_stopped() }
+}
+
+/// Watches the logs of starting containers for a tool that the stand-in for their image lacks.
+struct MissingToolWatch {
+    target: Arc<dyn Target>,
+    set: Arc<ManifestSet>,
+    roles: Arc<Roles>,
+    applied: Applied,
+    workloads: BTreeSet<ObjectKey>,
+    /// The containers whose log shows that they have started. They are not read again.
+    started: RefCell<BTreeSet<ContainerRef>>,
+}
+
+impl MissingToolWatch {
+    async fn run(self) -> Step<Failure> {
+        Until::within(WATCH_TIMEOUT)
+            .every(Duration::from_secs(2))
+            .met("an init container that lacks a tool", || self.poll())
+            .await
+    }
+
+    async fn poll(&self) -> Step<Look<Failure>> {
+        for key in &self.workloads {
+            let Some(object) = self.set.get(key) else { continue };
+            let containers =
+                starting_containers(self.target.as_ref(), &object.key(), &self.roles).await?;
+            for container in containers {
+                if let Some(failure) = self.check_log(object, container).await {
+                    return Ok(Look::Ready(failure));
+                }
+            }
+        }
+        Ok(Look::NotYet("no tool is missing".into()))
+    }
+
+    /// Returns a failure if the container runs on a stand-in and keeps missing a tool.
+    async fn check_log(&self, workload: &Object, container: ContainerRef) -> Option<Failure> {
+        let (image, place) = image_of(workload, &container.container)?;
+        let stand_in = StandIn::applied(&self.applied, &image)?;
+        if self.started.borrow().contains(&container) {
+            return None;
+        }
+
+        // Its pod may be gone by now.
+        let log = self.target.logs(&container, false).await.ok()?;
+        let log = String::from_utf8_lossy(&log);
+        if Logged::Started.is_in(&log) {
+            self.started.borrow_mut().insert(container);
+            return None;
+        }
+
+        let lack = repeatedly_missing_tool(stand_in, &log)?;
+        Some(needs_image(lack, &place))
+    }
+}
+
+fn quote_log(lines: &[String]) -> String {
+    if lines.is_empty() {
+        "it says nothing".to_owned()
+    } else {
+        format!("its log: {}", lines.join(" / "))
+    }
+}
+
+/// Returns the failure for a container that needs its real image, because the stand-in lacks
+/// something.
 fn needs_image(lack: Lack, place: &Place) -> Failure {
     Failure::unsupported(Capability::Program(lack.record.subject.clone()), lack.at(place))
         .held_against(Some(lack.record))
 }
 
+/// Returns the failure for an image in which our init container cannot prepare a Compose volume.
 fn needs_tools(image: &str, place: &Place) -> Failure {
     let text = format!(
         "{image} lacks the shell or the tools with which a cluster prepares the volume at {place}"
@@ -210,34 +301,38 @@ fn needs_tools(image: &str, place: &Place) -> Failure {
     Failure::unsupported(Capability::Program(image.to_owned()), reason).held_against(Some(record))
 }
 
-/// The running containers whose script may hold up a server.
+/// Returns the running containers whose script may delay a server: the server's own, and the init
+/// containers and sidecars of a pending pod.
 async fn starting_containers(
     target: &dyn Target,
     workload: &ObjectKey,
     roles: &Roles,
 ) -> Step<Vec<ContainerRef>> {
-    let mut running = Vec::new();
+    let is_server = |name: &str| {
+        roles.servers().any(|server| server.id.workload == *workload && server.id.name == name)
+    };
+
+    let mut containers = Vec::new();
     for pod in &pods_of(target, workload).await? {
-        let is_server = |name: &str| {
-            roles.servers().any(|server| server.id.workload == *workload && server.id.name == name)
-        };
-        let holds_up = |status: &ContainerStatus<'_>| {
-            is_server(status.name)
-                || status.kind != ContainerKind::Main && pod["status"]["phase"] == "Pending"
-        };
-        running.extend(
-            ContainerStatus::all(pod)
-                .filter(ContainerStatus::is_running)
-                .filter(holds_up)
-                .map(|status| container_in(pod, status.name)),
-        );
+        let is_pending = pod["status"]["phase"] == "Pending";
+        for status in ContainerStatus::all(pod).filter(ContainerStatus::is_running) {
+            let is_initializing = is_pending && status.kind != ContainerKind::Main;
+            if is_server(status.name) || is_initializing {
+                containers.push(container_in(pod, status.name));
+            }
+        }
     }
-    Ok(running)
+    Ok(containers)
 }
 
-/// The last tool that a log misses, if the log repeats that line.
-fn repeated_miss(stand_in: StandIn<'_>, log: &str) -> Option<Lack> {
-    let (last, lack) =
-        log.lines().rev().find_map(|line| Some((line, stand_in.lacks_program([line])?)))?;
-    (log.lines().filter(|line| *line == last).count() >= REPEATS).then_some(lack)
+/// Returns the last tool that the log reports as missing, if that line occurs at least [`REPEATS`]
+/// times.
+fn repeatedly_missing_tool(stand_in: StandIn<'_>, log: &str) -> Option<Lack> {
+    for line in log.lines().rev() {
+        if let Some(lack) = stand_in.lacks_program([line]) {
+            let count = log.lines().filter(|other| *other == line).count();
+            return if count >= REPEATS { Some(lack) } else { None };
+        }
+    }
+    None
 }

@@ -1,5 +1,7 @@
-//! Says what a team must supply for steps that drive an application through the HTTP API of an
-//! example server.
+//! Checks that an application has the HTTP API that a built-in guarantee needs.
+//!
+//! Some steps drive an application through the API of one of our example servers. If neither the
+//! example nor a program with the same API can run, the failure tells the team what to supply.
 
 use super::{
     Stage,
@@ -9,18 +11,18 @@ use crate::{
     config_file::FILE,
     manifest::{Container, ManifestSet, Workload, roles::ContainerId},
     scenario::steps::{Failure, Step},
-    targets::Capability,
+    targets::{Capability, WithoutProgram},
 };
 
 /// The port of an example server, unless `HTTP_PORT` names another.
 const DEFAULT_PORT: u64 = 8080;
 
-/// What steps expect of an application, beyond what the document asks.
+/// The HTTP API that steps expect of an application, beyond the requirements of the document.
 pub(crate) struct ExampleApi {
     pub(crate) system: &'static str,
-    /// The ids of the guarantees that need it.
+    /// The ids of the guarantees that need the API.
     pub(crate) guarantees: &'static [&'static str],
-    /// The example server that has it.
+    /// The example server that implements the API.
     pub(crate) program: &'static str,
     /// The requests that the steps send.
     pub(crate) requests: &'static str,
@@ -29,45 +31,48 @@ pub(crate) struct ExampleApi {
 }
 
 impl ExampleApi {
-    /// Fails without a wait if nothing runs in the container, or the example does and cannot work
-    /// there.
+    /// Fails at once if no program runs in the container, or if the example runs there and does not
+    /// fit the manifests.
     pub(crate) fn require(&self, stage: &mut Stage, id: &ContainerId) -> Step {
         let applied = stage.applied()?;
         let is_example = applied.fixtures.iter().any(|fixture| fixture.owner == id.workload);
-        if let Some(without) = applied
+        let left_out = applied
             .without_program
             .iter()
-            .find(|without| without.owner == id.workload && without.container == id.name)
-        {
-            let why = without.reason.as_deref().unwrap_or("no program here stands for it");
-            let entry = format!("images: {{ \"{}\": /path/to/program }}", without.image);
-            let reason = format!(
-                "{why}; {}. In {FILE}, list it under `exempt`, or name a program with that API:  \
-                 {entry}",
-                self.need()
-            );
-            return Err(Failure::unsupported(Capability::Program(without.image.clone()), reason));
+            .find(|left_out| left_out.owner == id.workload && left_out.container == id.name);
+        if let Some(left_out) = left_out {
+            return Err(self.no_program(left_out));
         }
         stage.has_a_program(&id.workload, self.program)?;
+
         let set = stage.set()?;
-        let mut containers = set
-            .get(&id.workload)
-            .and_then(Workload::of)
-            .into_iter()
-            .flat_map(|workload| workload.containers());
-        let container = containers.find(|container| is_example && container.name() == id.name);
-        match container.and_then(|container| self.misfit(&set, &container)) {
-            Some(misfit) => Err(self.missing(&format!(
-                "the example cannot stand in for {}, which {misfit}",
-                id.workload
-            ))),
-            None => Ok(()),
+        if is_example
+            && let Some(workload) = set.get(&id.workload).and_then(Workload::of)
+            && let Some(container) = workload.containers().find(|other| other.name() == id.name)
+            && let Some(misfit) = self.mismatch(&set, &container)
+        {
+            let problem =
+                format!("the example cannot stand in for {}, which {misfit}", id.workload);
+            return Err(self.missing(&problem));
         }
+        Ok(())
     }
 
-    /// The scenario is not tested, because the application lacks this API. That is no fault of the
-    /// manifests.
-    pub(crate) fn missing(&self, seen: &str) -> Failure {
+    /// Returns the failure for a container that was left out because its image has no program.
+    fn no_program(&self, left_out: &WithoutProgram) -> Failure {
+        let why = left_out.reason.as_deref().unwrap_or("no program here stands for it");
+        let entry = format!("images: {{ \"{}\": /path/to/program }}", left_out.image);
+        let reason = format!(
+            "{why}; {}. In {FILE}, list it under `exempt`, or name a program with that API:  \
+             {entry}",
+            self.requirement()
+        );
+        Failure::unsupported(Capability::Program(left_out.image.clone()), reason)
+    }
+
+    /// Returns the failure that skips the scenario because the application lacks this API. That is
+    /// no fault of the manifests.
+    pub(crate) fn missing(&self, problem: &str) -> Failure {
         let entries: Vec<String> = self
             .guarantees
             .iter()
@@ -76,55 +81,68 @@ impl ExampleApi {
         Failure::skipped(format!(
             "{}; {}. In {FILE}, name a program with that API under `images`, or exempt the \
              guarantee:\nsystems:\n  {}:\n    exempt:\n{}",
-            self.need(),
-            seen.replace('\n', " "),
+            self.requirement(),
+            problem.replace('\n', " "),
             self.system,
             entries.join("\n")
         ))
     }
 
-    /// The same if a wait for the application has failed. Other failures stay.
-    pub(crate) fn missing_if_violated(&self, failure: Failure, seen: &str) -> Failure {
-        if failure.is_violation() { self.missing(seen) } else { failure }
+    /// Replaces a violation, such as a failed wait for the application, with [`Self::missing`].
+    /// Other failures are returned unchanged.
+    pub(crate) fn missing_if_violated(&self, failure: Failure, problem: &str) -> Failure {
+        if failure.is_violation() { self.missing(problem) } else { failure }
     }
 
-    fn need(&self) -> String {
+    fn requirement(&self) -> String {
         format!(
             "this guarantee needs the HTTP API of our example {} ({})",
             self.program, self.requests
         )
     }
 
-    /// What the manifests expect of the container and the example does not do.
-    fn misfit(&self, set: &ManifestSet, container: &Container<'_>) -> Option<String> {
-        let mut words = container
-            .items("command")
-            .chain(container.items("args"))
-            .filter_map(|(_, word)| word.as_str());
-        if container.items("command").next().is_some()
-            && !words.any(|word| word.split_whitespace().any(|part| part == self.program))
-        {
+    /// Describes the first expectation of the manifests that the example does not meet. `None` if
+    /// the example fits the container.
+    fn mismatch(&self, set: &ManifestSet, container: &Container<'_>) -> Option<String> {
+        let has_command = container.items("command").next().is_some();
+        if has_command && !self.is_called_by(container) {
             return Some("has its own `command`".to_owned());
         }
-        let mut paths = ["startupProbe", "readinessProbe", "livenessProbe"]
-            .into_iter()
-            .filter_map(|probe| container.json[probe]["httpGet"]["path"].as_str());
-        if let Some(path) = paths.find(|path| !self.probes.contains(path)) {
-            return Some(format!("has a probe of {path}"));
+
+        for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
+            if let Some(path) = container.json[probe]["httpGet"]["path"].as_str()
+                && !self.probes.contains(&path)
+            {
+                return Some(format!("has a probe of {path}"));
+            }
         }
-        let configured =
-            set.environment(container).into_iter().find(|variable| variable.name == "HTTP_PORT");
-        let own =
-            configured.and_then(|variable| variable.value?.parse().ok()).unwrap_or(DEFAULT_PORT);
+
+        let example_port = configured_port(set, container).unwrap_or(DEFAULT_PORT);
         let expected = expected_ports(set, container);
-        expected
-            .first()
-            .filter(|_| !expected.contains(&own))
-            .map(|port| format!("listens on port {port}"))
+        if expected.contains(&example_port) {
+            return None;
+        }
+        expected.first().map(|port| format!("listens on port {port}"))
+    }
+
+    /// Whether the container's `command` or `args` name the example server.
+    fn is_called_by(&self, container: &Container<'_>) -> bool {
+        let arguments = container.items("command").chain(container.items("args"));
+        arguments
+            .filter_map(|(_, argument)| argument.as_str())
+            .flat_map(str::split_whitespace)
+            .any(|word| word == self.program)
     }
 }
 
-/// The port to which its Service leads, or else those of the container.
+/// Returns the port in the container's `HTTP_PORT` variable.
+fn configured_port(set: &ManifestSet, container: &Container<'_>) -> Option<u64> {
+    let variables = set.environment(container);
+    let variable = variables.into_iter().find(|variable| variable.name == "HTTP_PORT")?;
+    variable.value?.parse().ok()
+}
+
+/// Returns the target ports of the workload's Service, or else the ports of the container.
 fn expected_ports(set: &ManifestSet, container: &Container<'_>) -> Vec<u64> {
     let workload = &container.workload;
     match ports_of(set, &workload.object.key()) {

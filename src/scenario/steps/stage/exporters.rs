@@ -1,8 +1,8 @@
-//! Leaves out an exporter that crashes. It keeps the pods of Redis from being ready, and would hide
-//! every other fault.
+//! Leaves out a metrics exporter that crash-loops. Such a sidecar keeps the pods of Redis from
+//! becoming ready, and would hide every other fault.
 
 use crate::{
-    manifest::{Object, Workload},
+    manifest::{ManifestSet, Object, Workload, roles::ContainerId},
     scenario::{
         case::{Crash, DEPLOYS},
         steps::{
@@ -10,8 +10,7 @@ use crate::{
             stage::{Stage, live::pods_of},
         },
     },
-    survival::fault::key_of,
-    targets::{Manner, RESTARTS, WithoutProgram, status::ContainerStatus},
+    targets::{Manner, WithoutProgram},
 };
 use serde_json::Value;
 
@@ -23,104 +22,107 @@ impl From<Crash> for Failure {
 }
 
 impl Stage {
-    /// The exporters that crashed in another scenario with the same manifests. A scenario about
-    /// deploying them keeps them, unless it shares its deployment.
+    /// Returns the exporters that crashed in another scenario with the same manifests. A scenario
+    /// about deploying the manifests keeps its exporters, unless it shares its deployment.
     pub(super) fn exporters_to_leave_out(&self) -> Vec<WithoutProgram> {
+        let keeps_exporters = self.case.is_tagged(DEPLOYS) && self.case.manner() != Manner::Looks;
+        if keeps_exporters {
+            return Vec::new();
+        }
+
+        let Some(set) = &self.set else { return Vec::new() };
         let mut crashes = self.case.subject.crashes();
-        let keeps_them = self.case.is_tagged(DEPLOYS) && self.case.manner() != Manner::Looks;
-        crashes.retain(|crash| {
-            !keeps_them && self.set.as_ref().is_some_and(|set| set.hashes() == crash.manifests)
-        });
+        crashes.retain(|crash| set.hashes() == crash.manifests);
         crashes.into_iter().map(|crash| crash.exporter).collect()
     }
 
-    /// The crashes of the exporters that this scenario runs without.
+    /// Returns the crashes of the exporters that this scenario runs without.
     pub(crate) fn left_out_exporters(&self) -> Vec<Crash> {
+        let Some(applied) = &self.applied else { return Vec::new() };
         let mut crashes = self.case.subject.crashes();
-        crashes.retain(|crash| {
-            self.applied
-                .as_ref()
-                .is_some_and(|applied| applied.without_program.contains(&crash.exporter))
-        });
+        crashes.retain(|crash| applied.without_program.contains(&crash.exporter));
         crashes
     }
 
     /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another
-    /// attempt would leave out one that ran here.
+    /// attempt would leave out an exporter that ran in this one.
     pub(in crate::scenario::steps) async fn find_crashing_exporters(&mut self) -> Step<bool> {
         if self.is_complete || self.case.mutant.is_some() || self.applied.is_none() {
             return Ok(false);
         }
-        let (set, roles, target) = (self.set()?, self.roles()?, self.target().await?);
+        let set = self.set()?;
+        let roles = self.roles()?;
+        let target = self.target().await?;
+
         for id in roles.exporters.iter().map(|exporter| &exporter.id) {
-            let Some(object) = set
-                .get(&id.workload)
-                .filter(|_| roles.servers().any(|server| server.id.workload == id.workload))
-            else {
+            let Some(object) = set.get(&id.workload) else { continue };
+            let is_beside_server = roles.servers().any(|server| server.id.workload == id.workload);
+            if !is_beside_server {
                 continue;
-            };
+            }
+
             let pods = pods_of(target.as_ref(), &id.workload).await?;
-            let Some((pod, obstacle)) = pods.iter().find_map(|pod| {
-                Some((
-                    key_of(pod).name,
-                    ContainerStatus::of(pod, &id.name).obstacle(false, RESTARTS)?,
-                ))
-            }) else {
-                continue;
-            };
-            let failure = self.not_started(object, &pod, &obstacle).await;
-            let Some(cause) = failure.cause().filter(|_| failure.is_violation()).cloned() else {
-                continue;
-            };
-            let image =
-                object.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
-            let exporter = WithoutProgram {
-                owner: id.workload.clone(),
-                container: id.name.clone(),
-                image,
-                reason: Some(cause.text.clone()),
-            };
-            self.case.subject.record_crash(Crash {
-                manifests: set.hashes(),
-                exporter,
-                cause,
-                places: failure.places().to_vec(),
-            });
+            if let Some(failure) = self.container_start_failure(object, &pods, &id.name).await
+                && let Some(crash) = exporter_crash(&set, object, id, &failure)
+            {
+                self.case.subject.record_crash(crash);
+            }
         }
+
         let applied = self.applied()?;
-        Ok(self
-            .exporters_to_leave_out()
-            .iter()
-            .any(|exporter| !applied.without_program.contains(exporter)))
+        let to_leave_out = self.exporters_to_leave_out();
+        Ok(to_leave_out.iter().any(|exporter| !applied.without_program.contains(exporter)))
     }
 
-    /// A step that needs an exporter which was left out fails by its crash; the target lacks
-    /// nothing.
+    /// Replaces the failure of a step that needs a left-out exporter with that exporter's crash.
+    /// Otherwise the report would say that the target lacks a program.
     pub(in crate::scenario::steps) fn blame_exporter(&self, failure: Failure) -> Failure {
-        match self
-            .left_out_exporters()
-            .into_iter()
-            .find(|crash| failure.lacks_program(&crash.exporter.image))
-        {
+        let crashes = self.left_out_exporters();
+        match crashes.into_iter().find(|crash| failure.lacks_program(&crash.exporter.image)) {
             Some(crash) => crash.into(),
             None => failure,
         }
     }
 }
 
-/// The objects without these containers.
+/// Converts the failed start of an exporter into a crash that other scenarios can look up. `None`
+/// unless the failure is a violation with a known cause.
+fn exporter_crash(
+    set: &ManifestSet,
+    workload: &Object,
+    id: &ContainerId,
+    failure: &Failure,
+) -> Option<Crash> {
+    if !failure.is_violation() {
+        return None;
+    }
+    let cause = failure.cause()?.clone();
+
+    let image = workload.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
+    let exporter = WithoutProgram {
+        owner: id.workload.clone(),
+        container: id.name.clone(),
+        image,
+        reason: Some(cause.text.clone()),
+    };
+    Some(Crash { manifests: set.hashes(), exporter, cause, places: failure.places().to_vec() })
+}
+
+/// Returns the objects without the containers of these exporters.
 pub(super) fn without(mut objects: Vec<Object>, exporters: &[WithoutProgram]) -> Vec<Object> {
-    for (exporter, list) in exporters
-        .iter()
-        .flat_map(|exporter| [(exporter, "initContainers"), (exporter, "containers")])
-    {
-        if let Some(object) = objects.iter_mut().find(|object| object.key() == exporter.owner)
-            && let Some(pod) = Workload::of(object).map(|workload| workload.pod_spec())
-            && let Some(Value::Array(containers)) =
-                object.json.pointer_mut(&format!("{pod}/{list}"))
-        {
-            containers.retain(|container| container["name"] != exporter.container.as_str());
+    for exporter in exporters {
+        if let Some(object) = objects.iter_mut().find(|object| object.key() == exporter.owner) {
+            remove_container(object, &exporter.container);
         }
     }
     objects
+}
+
+fn remove_container(object: &mut Object, name: &str) {
+    let Some(pod) = Workload::of(object).map(|workload| workload.pod_spec()) else { return };
+    for list in ["initContainers", "containers"] {
+        if let Some(Value::Array(containers)) = object.json.pointer_mut(&format!("{pod}/{list}")) {
+            containers.retain(|container| container["name"] != name);
+        }
+    }
 }

@@ -1,5 +1,7 @@
-//! Keeps the invented values of stand-ins from deciding a guarantee. Any password will do; a
-//! setting must be the user's.
+//! Keeps the invented values of stand-ins from deciding a guarantee.
+//!
+//! A run creates a stand-in for each Secret or ConfigMap that the manifests refer to and that is in
+//! no file. An invented password is as good as the real one, but a setting must be the user's.
 
 use crate::{
     base::{
@@ -15,48 +17,66 @@ use crate::{
 };
 
 /// Words in the names of variables whose stand-in is the address of Redis.
-const ADDRESSES: [&str; 6] = ["URL", "URI", "HOST", "PORT", "ADDR", "ENDPOINT"];
+const ADDRESS_WORDS: [&str; 6] = ["URL", "URI", "HOST", "PORT", "ADDR", "ENDPOINT"];
 
-fn has_any(name: &str, words: &[&str]) -> bool {
+fn name_contains_any(name: &str, words: &[&str]) -> bool {
     words.iter().any(|word| name.to_uppercase().contains(word))
 }
 
-fn is_of_login(name: &str) -> bool {
-    mentions(name, CREDENTIALS) || has_any(name, &["USER"])
+/// Whether the name of a variable or key suggests a user name or a password.
+fn is_credential(name: &str) -> bool {
+    mentions(name, CREDENTIALS) || name_contains_any(name, &["USER"])
 }
 
-/// What to do about an object that no file holds.
+/// Whether a variable configures an application's use of Redis, other than the address and the
+/// credentials.
+fn is_redis_setting(name: &str) -> bool {
+    name_contains_any(name, &["REDIS"])
+        && !is_credential(name)
+        && !name_contains_any(name, &ADDRESS_WORDS)
+}
+
+/// Whether the object has entries, and all of them are credentials.
+fn holds_only_credentials(object: &Object) -> bool {
+    let entries = object.entries();
+    !entries.is_empty() && entries.keys().all(|name| is_credential(name))
+}
+
+/// Returns the advice for an object that no file holds.
 pub(crate) fn supply(key: &ObjectKey) -> String {
     format!("{key} is in no file: supply it by --with FILE")
 }
 
-/// Why a server cannot be tested whose config file is in no manifest. `written` are the roles
-/// without the stand-ins.
+/// Returns the reason that a server cannot be tested, if its config file is in no manifest.
+/// `written` holds the roles of the manifests without stand-ins.
 pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String> {
-    let known = written.servers().find(|known| {
-        (&known.id.workload, &known.id.name) == (&server.id.workload, &server.id.name)
-    })?;
-    if let Some(outside) = &known.config.outside {
+    let original = written
+        .servers()
+        .find(|other| other.id.workload == server.id.workload && other.id.name == server.id.name)?;
+    if let Some(outside) = &original.config.outside {
         return Some(outside.why.clone());
     }
 
+    // A file that was missing and no longer is comes from a stand-in.
     let (file, place) =
-        known.config.missing.iter().find(|file| !server.config.missing.contains(file))?;
+        original.config.missing.iter().find(|file| !server.config.missing.contains(file))?;
     Some(format!(
         "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
     ))
 }
 
-fn invented(key: &ObjectKey) -> Assumption {
+/// Returns the assumption that the stand-in for this object may explain a failure.
+fn stand_in_record(key: &ObjectKey) -> Assumption {
     Assumption::hindering(Kind::Invented, key.to_string(), supply(key))
 }
 
+/// Splits a log line at spaces and at the punctuation that can surround a path.
 fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split(|letter: char| letter.is_whitespace() || "'\":,()".contains(letter))
 }
 
-/// The file that a container misses on a volume which its owner may have filled. A run has only an
-/// empty one.
+/// Returns an assumption if the log reports a missing file on a volume that may be filled in
+/// production. In a run, such a volume is empty.
 fn missing_on_volume(
     written: &ManifestSet,
     workload: &ObjectKey,
@@ -67,17 +87,22 @@ fn missing_on_volume(
     let container = Workload::of(object)?.containers().find(|other| other.name() == container)?;
     let index = Index::of(written);
 
-    let lines = log
-        .iter()
-        .filter(|line| Logged::MissingFile.is_in(line) && !Logged::NotPermitted.is_in(line));
-    let mut paths = lines.flat_map(|line| words(line)).filter(|word| word.starts_with('/'));
-    let (path, text) =
-        paths.find_map(|path| Some((path, container.outside_file(&index, path)?)))?;
-    Some(Assumption::hindering(Kind::Invented, path, text))
+    for line in log {
+        if !Logged::MissingFile.is_in(line) || Logged::NotPermitted.is_in(line) {
+            continue;
+        }
+        for path in words(line).filter(|word| word.starts_with('/')) {
+            if let Some(text) = container.outside_file(&index, path) {
+                return Some(Assumption::hindering(Kind::Invented, path, text));
+            }
+        }
+    }
+    None
 }
 
-/// What a Compose service that crashes did not get.
-fn missing_in(service: &Object) -> Option<Assumption> {
+/// Returns an assumption if a crashing Compose service ran without something that it may need:
+/// variables, files, or a field that the run ignores.
+fn missing_for_service(service: &Object) -> Option<Assumption> {
     if let Some(names) = service.unset_variables() {
         return Some(Assumption::hindering(
             Kind::Invented,
@@ -85,6 +110,7 @@ fn missing_in(service: &Object) -> Option<Assumption> {
             format!("it may need the unset variables {names}"),
         ));
     }
+
     if let Some(folder) = service.partly_bound_folders().next() {
         let text = format!(
             "it got only the top-level files of the folder that is bound at {folder}; put the \
@@ -92,11 +118,13 @@ fn missing_in(service: &Object) -> Option<Assumption> {
         );
         return Some(Assumption::hindering(Kind::Ignored, service.subject(), text));
     }
-    hold(Claim::Failure, &[Topic::Start], &service.ignored_fields_of_application()).err().cloned()
+
+    let ignored_fields = service.ignored_fields_of_application();
+    hold(Claim::Failure, &[Topic::Start], &ignored_fields).err().cloned()
 }
 
 impl Stage {
-    /// The stand-ins for Secrets and ConfigMaps that a workload reads.
+    /// Returns the stand-ins for the Secrets and ConfigMaps that a workload reads.
     pub(crate) fn stand_ins_of(&self, workload: &ObjectKey) -> Step<Vec<ObjectKey>> {
         let missing = self.written()?.missing_for([workload.clone()]).into_iter();
         Ok(missing
@@ -104,25 +132,22 @@ impl Stage {
             .collect())
     }
 
-    /// Skips the scenario if a variable that `matters`, given its container's name and its own, has
-    /// an invented value.
+    /// Skips the scenario if a variable that matters has an invented value. `matters` receives the
+    /// name of the container and the name of the variable.
     pub(crate) fn needs_real_variables(
         &self,
         workload: &ObjectKey,
         matters: impl Fn(&str, &str) -> bool,
     ) -> Step {
         let set = self.set()?;
-        for container in
-            set.get(workload).and_then(Workload::of).iter().flat_map(Workload::containers)
-        {
+        let Some(owner) = set.get(workload).and_then(Workload::of) else { return Ok(()) };
+
+        for container in owner.containers() {
             for Variable { name, source, .. } in set.environment(&container) {
-                if let Some((source, _)) = source.filter(|(source, _)| {
-                    self.is_stand_in(source) && matters(container.name(), &name)
-                }) {
-                    return Err(Failure::absent(format!(
-                        "{workload} reads {name}, and {}",
-                        supply(&source)
-                    )));
+                let Some((source, _)) = source else { continue };
+                if self.is_stand_in(&source) && matters(container.name(), &name) {
+                    let reason = format!("{workload} reads {name}, and {}", supply(&source));
+                    return Err(Failure::absent(reason));
                 }
             }
         }
@@ -136,12 +161,13 @@ impl Stage {
             if let Some(reason) = invented_config(&written, server) {
                 return Err(Failure::absent(reason));
             }
+
             let id = &server.id;
             if self.stand_ins_of(&id.workload)?.is_empty() {
                 continue;
             }
             self.needs_real_variables(&id.workload, |container, name| {
-                container == id.name && !is_of_login(name)
+                container == id.name && !is_credential(name)
             })?;
             self.record_settings_of(&id.workload)?;
         }
@@ -151,31 +177,31 @@ impl Stage {
     /// Skips the scenario if an application's settings for Redis are invented, other than its
     /// address and its credentials.
     pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> Step {
-        self.needs_real_variables(application, |_, name| {
-            has_any(name, &["REDIS"]) && !is_of_login(name) && !has_any(name, &ADDRESSES)
-        })?;
+        self.needs_real_variables(application, |_, name| is_redis_setting(name))?;
         self.record_certificate(self.set()?.as_ref());
         self.record_settings_of(application)
     }
 
-    /// An application may trust only the real CA.
+    /// Records an assumption if the run generated a certificate, because an application may trust
+    /// only the real CA.
     pub(super) fn record_certificate(&mut self, set: &ManifestSet) {
         if let Some(holder) = set.generated_certificate() {
-            self.assumed.add(invented(&holder));
+            self.assumed.add(stand_in_record(&holder));
         }
     }
 
-    /// A workload that runs without its ConfigMap may fail for that reason.
+    /// Records an assumption if a workload runs without its real ConfigMap, because it may fail for
+    /// that reason.
     fn record_settings_of(&mut self, workload: &ObjectKey) -> Step {
-        if let Some(settings) =
-            self.stand_ins_of(workload)?.iter().find(|key| key.kind == "ConfigMap")
-        {
-            self.assumed.add(invented(settings));
+        let stand_ins = self.stand_ins_of(workload)?;
+        if let Some(config_map) = stand_ins.iter().find(|key| key.kind == "ConfigMap") {
+            self.assumed.add(stand_in_record(config_map));
         }
         Ok(())
     }
 
-    /// The stand-in whose file the log of a container names. The program may need the real content.
+    /// Returns an assumption if a container's log names a file on an empty volume or from a
+    /// stand-in. The program may need the real content.
     pub(super) async fn record_of_file(
         &self,
         workload: &Object,
@@ -186,36 +212,36 @@ impl Stage {
         if let Some(record) = missing_on_volume(&written, &workload.key(), container, log) {
             return Some(record);
         }
+        if !self.is_complete {
+            return None;
+        }
 
-        let set = self.set.as_ref().filter(|_| self.is_complete)?;
+        let set = self.set.as_ref()?;
         let container =
             Workload::of(workload)?.containers().find(|other| other.name() == container)?;
-        let mut sources = log
-            .iter()
-            .flat_map(|line| words(line))
-            .filter_map(|word| container.source_of_file(word))
-            .map(|(source, _)| source);
-        sources
-            .find(|source| set.get(source).is_some() && written.get(source).is_none())
-            .as_ref()
-            .map(invented)
+        for word in log.iter().flat_map(|line| words(line)) {
+            let Some((source, _)) = container.source_of_file(word) else { continue };
+            let is_stand_in = set.get(&source).is_some() && written.get(&source).is_none();
+            if is_stand_in {
+                return Some(stand_in_record(&source));
+            }
+        }
+        None
     }
 
-    /// The stand-in that may be why a workload crashes. Redis takes any password; an application
-    /// may check its credentials.
+    /// Returns an assumption that may explain why a workload crashes, such as a stand-in that it
+    /// reads.
     pub(super) fn record_of_crash(&self, workload: &ObjectKey) -> Step<Option<Assumption>> {
-        let (set, is_redis) =
-            (self.set()?, self.roles()?.servers().any(|server| server.id.workload == *workload));
-        let is_password = |key: &ObjectKey| {
-            let entries = set.get(key).map(Object::entries).unwrap_or_default();
-            !entries.is_empty() && entries.keys().all(|name| is_of_login(name))
-        };
-        let missing = set.get(workload).and_then(missing_in);
-        Ok(self
-            .stand_ins_of(workload)?
-            .iter()
-            .find(|key| !(is_redis && is_password(key)))
-            .map(invented)
-            .or(missing))
+        let set = self.set()?;
+        let is_redis = self.roles()?.servers().any(|server| server.id.workload == *workload);
+
+        for key in &self.stand_ins_of(workload)? {
+            // Redis accepts any password, while an application may check its credentials.
+            let is_harmless = is_redis && set.get(key).is_some_and(holds_only_credentials);
+            if !is_harmless {
+                return Ok(Some(stand_in_record(key)));
+            }
+        }
+        Ok(set.get(workload).and_then(missing_for_service))
     }
 }

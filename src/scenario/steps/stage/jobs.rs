@@ -19,7 +19,7 @@ use crate::{
         },
     },
     targets::{
-        Capability, RESTARTS, Target,
+        Applied, Capability, Obstacle, RESTARTS, Target,
         status::{ContainerKind, ContainerStatus, container_spec},
     },
 };
@@ -31,9 +31,11 @@ use std::{
 };
 
 /// How long a run may take, unless its `activeDeadlineSeconds` is shorter.
-const LIMIT: Duration = Duration::from_mins(3);
+const TIME_LIMIT: Duration = Duration::from_mins(3);
 /// The exit code of a shell that does not find a program.
 const NOT_FOUND: i32 = 127;
+/// How many characters of the job's name begin the name of a run, which must fit in a label.
+const NAME_PREFIX_LENGTH: usize = 40;
 
 /// A job of the manifests that is ready to be run.
 #[derive(Clone, Debug)]
@@ -41,55 +43,60 @@ pub(in crate::scenario::steps) struct Job {
     /// The Job, the CronJob or the Compose service.
     pub(in crate::scenario::steps) key: ObjectKey,
     pub(in crate::scenario::steps) place: Place,
-    /// The Job that each run applies under a name of its own.
+    /// The Job that each run applies under a new name.
     template: Object,
-    /// Its `activeDeadlineSeconds`, if that is within the limit.
+    /// The job's `activeDeadlineSeconds`, if that is within [`TIME_LIMIT`].
     deadline: Option<Duration>,
     /// Images for which a program of this machine runs, without their other tools.
     stand_ins: BTreeSet<String>,
 }
 
-/// The Job, CronJob or Compose service of this name. A service that Docker always restarts is no
-/// job.
-pub(in crate::scenario::steps) fn find<'s>(set: &'s ManifestSet, name: &str) -> Step<&'s Object> {
-    let ends = |workload: &Workload<'_>| {
-        !workload.lasts()
-            || workload.object.is_of_compose() && workload.object.restart() != Restart::Always
-    };
-    names::only(
-        "Job or CronJob",
-        name,
-        &set.workloads().filter(ends).map(|workload| workload.object).collect::<Vec<_>>(),
-    )
+/// How the wait for a run ended.
+enum JobRunEnd {
+    /// All of these pods have succeeded, or one of their containers has failed.
+    Finished(Vec<Value>),
+    CannotStart(Obstacle),
 }
 
-/// Finds the job, and checks that the target can run it. What it refers to was applied with the
-/// manifests.
+/// Returns the Job, CronJob or Compose service of this name.
+pub(in crate::scenario::steps) fn find<'s>(set: &'s ManifestSet, name: &str) -> Step<&'s Object> {
+    let jobs: Vec<&Object> =
+        set.workloads().filter(can_run_as_job).map(|workload| workload.object).collect();
+    names::only("Job or CronJob", name, &jobs)
+}
+
+/// Whether the workload may run to completion. A service that Docker always restarts never does.
+fn can_run_as_job(workload: &Workload<'_>) -> bool {
+    let object = workload.object;
+    !workload.lasts() || (object.is_of_compose() && object.restart() != Restart::Always)
+}
+
+/// Finds the job, and checks that the target can run it. The objects that the job refers to were
+/// applied with the manifests.
 pub(in crate::scenario::steps) async fn prepare(world: &mut World, name: &str) -> Step<Job> {
     let stage = &mut world.stage;
-    let (set, key) = (stage.set()?, find(stage.written()?.as_ref(), name)?.key());
+    let set = stage.set()?;
+    let key = find(stage.written()?.as_ref(), name)?.key();
     if stage.roles()?.servers().any(|server| server.id.workload == key) {
         return Err(Failure::broken(format!("{name} runs Redis and does not end; name a job")));
     }
     stage.applied()?;
     stage.may_start(&key)?;
-    let workload = set.get(&key).filter(|_| stage.is_applied(&key)).and_then(Workload::of);
-    let workload = workload.ok_or_else(|| {
-        Failure::skipped(format!("{key} is not among the objects that were applied"))
-    })?;
-    let mut job = Job::of(&workload);
-    // A suspended Job starts no pod, and the target says what it lacks for it.
-    let (target, mut trial) = (stage.target().await?, job.instance());
-    trial.json["spec"]["suspend"] = json!(true);
-    let mut applied = target.apply(std::slice::from_ref(&trial)).await?;
-    target.delete(&trial.key(), None).await?;
-    let owners = applied.without_program.iter_mut().map(|without| &mut without.owner);
-    owners
-        .chain(applied.fixtures.iter_mut().map(|fixture| &mut fixture.owner))
-        .for_each(|owner| owner.clone_from(&key));
+
+    let mut job = match set.get(&key).and_then(Workload::of) {
+        Some(workload) if stage.is_applied(&key) => Job::new(&workload),
+        _ => {
+            let reason = format!("{key} is not among the objects that were applied");
+            return Err(Failure::skipped(reason));
+        }
+    };
+
+    let target = stage.target().await?;
+    let applied = job.apply_suspended(target.as_ref()).await?;
     stage.also_applied(&applied);
     stage.has_a_program(&key, &key.name)?;
     job.stand_ins = applied.stand_ins;
+
     let has_late_policies =
         target.has_late_policies() && set.of_kind("NetworkPolicy").next().is_some();
     if has_late_policies
@@ -102,9 +109,10 @@ pub(in crate::scenario::steps) async fn prepare(world: &mut World, name: &str) -
 }
 
 impl Job {
-    fn of(workload: &Workload<'_>) -> Self {
+    fn new(workload: &Workload<'_>) -> Self {
         let mut template = workload.as_job(workload.object.name());
         let spec = &mut template.json["spec"];
+
         // One attempt gives one exit code, and its pod must stay until its log is read.
         spec["backoffLimit"] = json!(0);
         spec["template"]["spec"]["restartPolicy"] = json!("Never");
@@ -113,8 +121,9 @@ impl Job {
         }
         let deadline = pointer::remove(spec, "/activeDeadlineSeconds")
             .and_then(|seconds| seconds.as_u64())
-            .map(Duration::from_secs);
-        let deadline = deadline.filter(|deadline| *deadline <= LIMIT);
+            .map(Duration::from_secs)
+            .filter(|deadline| *deadline <= TIME_LIMIT);
+
         Self {
             key: workload.object.key(),
             place: workload.object.place.clone(),
@@ -124,50 +133,57 @@ impl Job {
         }
     }
 
-    /// The template under a name that no other run has. It fits in a label.
+    /// Returns a copy of the template with a name that no other run has.
     fn instance(&self) -> Object {
-        static RUNS: AtomicU64 = AtomicU64::new(1);
-        let (mut job, start) =
-            (self.template.clone(), self.key.name.chars().take(40).collect::<String>());
-        let name = format!(
-            "{}-run-{}",
-            start.trim_end_matches(['-', '.']),
-            RUNS.fetch_add(1, Ordering::Relaxed)
-        );
+        static NEXT_RUN: AtomicU64 = AtomicU64::new(1);
+
+        let prefix: String = self.key.name.chars().take(NAME_PREFIX_LENGTH).collect();
+        let number = NEXT_RUN.fetch_add(1, Ordering::Relaxed);
+        let name = format!("{}-run-{number}", prefix.trim_end_matches(['-', '.']));
+
+        let mut job = self.template.clone();
         job.json["metadata"]["name"] = json!(name);
         job
     }
 
-    /// Runs it once, without retries. Returns the exit code and the log of the container that
-    /// failed, or else 0 and all logs.
+    /// Applies and deletes a suspended copy of the job. It starts no pod, but the target's report
+    /// shows which programs are missing for it.
+    async fn apply_suspended(&self, target: &dyn Target) -> Step<Applied> {
+        let mut trial = self.instance();
+        trial.json["spec"]["suspend"] = json!(true);
+        let mut applied = target.apply(std::slice::from_ref(&trial)).await?;
+        target.delete(&trial.key(), None).await?;
+
+        // The report names the copy, and later checks look for the job.
+        for left_out in &mut applied.without_program {
+            left_out.owner.clone_from(&self.key);
+        }
+        for fixture in &mut applied.fixtures {
+            fixture.owner.clone_from(&self.key);
+        }
+        Ok(applied)
+    }
+
+    /// Runs the job once, without retries. Returns the exit code and the log of the container that
+    /// failed, or else 0 and the logs of all main containers.
     pub(in crate::scenario::steps) async fn run(&self, target: &dyn Target) -> Step<(i32, String)> {
         let job = self.instance();
         target.apply(std::slice::from_ref(&job)).await?;
         late_policies::wait(target, &job).await?;
-        let (pods, mut log) = (self.await_end(target, &job.key()).await?, String::new());
+        let pods = self.await_end(target, &job.key()).await?;
+
         let failed = pods.iter().find_map(|pod| Some((pod, failed_container(pod)?)));
-        let main =
-            pods.iter().flat_map(|pod| ContainerStatus::all(pod).map(move |status| (pod, status)));
-        let main = main.filter(|(_, status)| status.kind == ContainerKind::Main);
-        let shown: Vec<_> = failed.map_or_else(|| main.collect(), |failed| vec![failed]);
-        for (pod, status) in shown {
-            match status.exit().filter(|exit| exit.reason == "StartError") {
-                Some(exit) => log.push_str(exit.message),
-                None => log.push_str(&String::from_utf8_lossy(
-                    &target.logs(&container_in(pod, status.name), false).await?,
-                )),
-            }
-        }
-        let Some((pod, status, exit)) =
-            failed.and_then(|(pod, status)| Some((pod, status, status.exit()?)))
-        else {
-            return Ok((0, log));
+        let Some((pod, status)) = failed else {
+            return Ok((0, main_container_logs(target, &pods).await?));
         };
+        let log = container_log(target, pod, status).await?;
+        let Some(exit) = status.exit() else { return Ok((0, log)) };
+
         let image = container_spec(pod, status.name)
             .and_then(|container| container["image"].as_str())
             .unwrap_or_default();
-        if (exit.code == NOT_FOUND || exit.reason == "StartError") && self.stand_ins.contains(image)
-        {
+        let lacks_program = exit.code == NOT_FOUND || exit.reason == "StartError";
+        if lacks_program && self.stand_ins.contains(image) {
             let reason = format!(
                 "{} calls a program that the stand-in for {image} lacks: {}",
                 self.key,
@@ -178,76 +194,117 @@ impl Job {
         Ok((exit.code, log))
     }
 
-    /// The pods of a run, once all have succeeded or one container has failed.
+    /// Returns the pods of a run, once all have succeeded or one container has failed.
     async fn await_end(&self, target: &dyn Target, run: &ObjectKey) -> Step<Vec<Value>> {
-        let poll = || async {
-            let is_complete = target.get(run).await?.is_some_and(|job| holds(&job, "Complete"));
-            let pods = pods_of(target, run).await?;
-            let have_succeeded =
-                !pods.is_empty() && pods.iter().all(|pod| pod["status"]["phase"] == "Succeeded");
-            if is_complete && have_succeeded
-                || pods.iter().any(|pod| failed_container(pod).is_some())
-            {
-                return Ok(Look::Ready(Ok(pods)));
-            }
-            if let Some(obstacle) = pods
-                .iter()
-                .flat_map(ContainerStatus::all)
-                .find_map(|status| status.obstacle(true, RESTARTS))
-            {
-                return Ok(Look::Ready(Err(obstacle)));
-            }
-            Ok(Look::NotYet(describe(
-                &pods,
-                &target.list("Event", Some(&run.namespace)).await?,
-                run,
-            )))
-        };
-        let wait = Until::within(self.deadline.unwrap_or(LIMIT)).on(target.changes());
-        let ended = wait.met::<_, Failure, _>(format!("{} to end", self.key), poll).await;
-        let is_our_limit = self
-            .deadline
-            .is_none()
-            .then(|| format!("a job may run for {} minutes", LIMIT.as_secs() / 60));
-        let missing = Assumption::hindering(
+        let end = Until::within(self.deadline.unwrap_or(TIME_LIMIT))
+            .on(target.changes())
+            .met(format!("{} to end", self.key), || poll_run(target, run))
+            .await;
+        match end {
+            Ok(JobRunEnd::Finished(pods)) => Ok(pods),
+            Ok(JobRunEnd::CannotStart(obstacle)) => Err(self.start_failure(&obstacle)),
+            Err(failure) => Err(self.wait_failure(failure)),
+        }
+    }
+
+    /// Points a failed wait at the job. A timeout is a violation only if the deadline is the job's
+    /// own.
+    fn wait_failure(&self, failure: Failure) -> Failure {
+        let failure = failure.pointing_to(Some(self.place.clone()));
+        if self.deadline.is_some() {
+            return failure;
+        }
+        let our_limit = format!("a job may run for {} minutes", TIME_LIMIT.as_secs() / 60);
+        failure.undecided_if(Some(our_limit))
+    }
+
+    fn start_failure(&self, obstacle: &Obstacle) -> Failure {
+        let message = format!("{} does not start: {}", self.key, obstacle.words);
+        let missing_object = Assumption::hindering(
             Kind::Invented,
             self.key.to_string(),
             "it needs something that the manifests do not have",
         );
-        ended
-            .map_err(|late| late.pointing_to(Some(self.place.clone())).undecided_if(is_our_limit))?
-            .map_err(|obstacle| {
-                Failure::violated_at(
-                    self.place.clone(),
-                    format!("{} does not start: {}", self.key, obstacle.words),
-                )
-                .titled(&format!("{} does not start", self.key))
-                .held_against(obstacle.missing.then_some(missing))
-            })
+        Failure::violated_at(self.place.clone(), message)
+            .titled(&format!("{} does not start", self.key))
+            .held_against(obstacle.missing.then_some(missing_object))
     }
 }
 
-/// Sidecars do not count: the kubelet stops them at the end.
+async fn poll_run(target: &dyn Target, run: &ObjectKey) -> Step<Look<JobRunEnd>> {
+    let is_complete = target.get(run).await?.is_some_and(|job| holds(&job, "Complete"));
+    let pods = pods_of(target, run).await?;
+
+    let all_succeeded =
+        !pods.is_empty() && pods.iter().all(|pod| pod["status"]["phase"] == "Succeeded");
+    let any_failed = pods.iter().any(|pod| failed_container(pod).is_some());
+    if (is_complete && all_succeeded) || any_failed {
+        return Ok(Look::Ready(JobRunEnd::Finished(pods)));
+    }
+
+    for status in pods.iter().flat_map(ContainerStatus::all) {
+        if let Some(obstacle) = status.obstacle(true, RESTARTS) {
+            return Ok(Look::Ready(JobRunEnd::CannotStart(obstacle)));
+        }
+    }
+
+    let events = target.list("Event", Some(&run.namespace)).await?;
+    Ok(Look::NotYet(describe(&pods, &events, run)))
+}
+
+/// Returns the first container that exited with an error. Sidecars do not count, because the
+/// kubelet stops them at the end.
 fn failed_container(pod: &Value) -> Option<ContainerStatus<'_>> {
     ContainerStatus::all(pod).find(|status| {
         status.kind != ContainerKind::Sidecar && status.exit().is_some_and(|exit| exit.code != 0)
     })
 }
 
+/// Returns the logs of the main containers of these pods, one after another.
+async fn main_container_logs(target: &dyn Target, pods: &[Value]) -> Step<String> {
+    let mut logs = String::new();
+    for pod in pods {
+        for status in ContainerStatus::all(pod) {
+            if status.kind == ContainerKind::Main {
+                logs.push_str(&container_log(target, pod, status).await?);
+            }
+        }
+    }
+    Ok(logs)
+}
+
+/// Returns a container's log, or the kubelet's error if its program could not be started.
+async fn container_log(
+    target: &dyn Target,
+    pod: &Value,
+    status: ContainerStatus<'_>,
+) -> Step<String> {
+    if let Some(exit) = status.exit()
+        && exit.reason == "StartError"
+    {
+        return Ok(exit.message.to_owned());
+    }
+    let log = target.logs(&container_in(pod, status.name), false).await?;
+    Ok(String::from_utf8_lossy(&log).into_owned())
+}
+
 impl Stage {
-    /// The Compose services that a step of the scenario runs as a job. Started with the others,
-    /// they would run before their step.
+    /// Returns the Compose services that a step of the scenario runs as a job. If they were started
+    /// with the other services, they would run before their step.
     pub(super) fn services_run_as_jobs(&self) -> Step<Vec<ObjectKey>> {
-        let (set, roles) = (self.set()?, self.roles()?);
-        let names = self.case.scenario.steps.arguments(Property::RunsJob);
-        // The step itself reports a name that means nothing.
-        let services = names
-            .flat_map(|name| find(&set, name))
-            .filter(|object| object.is_of_compose())
-            .map(Object::key);
-        Ok(services
-            .filter(|key| roles.servers().all(|server| server.id.workload != *key))
-            .collect())
+        let set = self.set()?;
+        let roles = self.roles()?;
+
+        let mut services = Vec::new();
+        for name in self.case.scenario.steps.arguments(Property::RunsJob) {
+            // The step itself reports an unknown name.
+            let Ok(object) = find(&set, name) else { continue };
+            let key = object.key();
+            if object.is_of_compose() && roles.servers().all(|server| server.id.workload != key) {
+                services.push(key);
+            }
+        }
+        Ok(services)
     }
 }
 
@@ -272,7 +329,7 @@ spec:
     #[test]
     fn each_run_is_a_valid_job_of_its_own_that_is_tried_once_and_stays() {
         let set = ManifestSet::parse(SET, "a.yaml").expect("manifests");
-        let job = Job::of(&set.workloads().next().expect("a CronJob"));
+        let job = Job::new(&set.workloads().next().expect("a CronJob"));
         let (first, second) = (job.instance(), job.instance());
         assert!(
             first.key() != second.key() && first.refusals().is_empty(),

@@ -1,5 +1,7 @@
-//! Holds a job back until network policies know its pod. A second attempt would not help: its pod
-//! is new again.
+//! Delays a job until the network policies have taken effect for its pod.
+//!
+//! Some clusters, such as k3s, admit a new pod only some seconds after its start. A second attempt
+//! of the job would not help, because its pod is new again.
 
 use super::live::{describe, pods_of};
 use crate::{
@@ -16,33 +18,43 @@ use crate::{
 use serde_json::json;
 use std::time::Duration;
 
+/// The name of the init container that delays the job.
 const CONTAINER: &str = "redis-conformance-admission";
 /// How long a pod may take to be scheduled and to get its volumes.
-const START: Duration = Duration::from_mins(2);
+const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Gives the Job a first init container that waits until it reaches Redis.
 pub(super) fn add(job: &mut Object, redis: &Endpoint) {
     let pod = &mut job.json["spec"]["template"]["spec"];
     // A quota or a Pod Security level that admits the job must admit this container too.
     let container = json!({
-        "name": CONTAINER, "image": CLIENT_IMAGE, "args": [ADMISSION, redis.host, redis.port.to_string()],
+        "name": CONTAINER,
+        "image": CLIENT_IMAGE,
+        "args": [ADMISSION, redis.host, redis.port.to_string()],
         "resources": pod.pointer("/containers/0/resources").unwrap_or(&json!({})),
         "securityContext": {
-            "runAsNonRoot": true, "runAsUser": 65534, "allowPrivilegeEscalation": false,
-            "capabilities": { "drop": ["ALL"] }, "seccompProfile": { "type": "RuntimeDefault" },
+            "runAsNonRoot": true,
+            "runAsUser": 65534,
+            "allowPrivilegeEscalation": false,
+            "capabilities": { "drop": ["ALL"] },
+            "seccompProfile": { "type": "RuntimeDefault" },
         },
     });
-    pod["initContainers"] = [&[container], list(pod, "/initContainers")].concat().into();
+
+    let mut init_containers = vec![container];
+    init_containers.extend_from_slice(list(pod, "/initContainers"));
+    pod["initContainers"] = init_containers.into();
 }
 
-/// Returns when that container has ended, so that its time does not count for the job's deadline. A
-/// Job without one returns at once.
+/// Waits until the init container from [`add`] has exited, so that its time does not count towards
+/// the job's deadline. Returns at once for a Job without that container.
 pub(super) async fn wait(target: &dyn Target, job: &Object) -> Step {
     if job.json["spec"]["template"]["spec"]["initContainers"][0]["name"] != CONTAINER {
         return Ok(());
     }
+
     let key = job.key();
-    Until::within(START + POLICY_DELAY)
+    Until::within(START_TIMEOUT + POLICY_DELAY)
         .on(target.changes())
         .met(format!("{key} to start"), || poll(target, &key))
         .await
@@ -56,10 +68,9 @@ async fn poll(target: &dyn Target, job: &ObjectKey) -> Step<Look<()>> {
             "the run's init container in {job} failed: {} {}",
             exit.reason, exit.message
         ))),
-        None => Ok(Look::NotYet(describe(
-            &pods,
-            &target.list("Event", Some(&job.namespace)).await?,
-            job,
-        ))),
+        None => {
+            let events = target.list("Event", Some(&job.namespace)).await?;
+            Ok(Look::NotYet(describe(&pods, &events, job)))
+        }
     }
 }

@@ -19,7 +19,12 @@ use crate::{
 use serde_json::Value;
 use std::{cell::Cell, path::Path, time::Duration};
 
-/// The pods of a workload, terminating ones included.
+// Kubernetes' defaults for the fields of a probe.
+const DEFAULT_PERIOD_SECONDS: u64 = 10;
+const DEFAULT_FAILURE_THRESHOLD: u64 = 3;
+const DEFAULT_SUCCESS_THRESHOLD: u64 = 1;
+
+/// Returns the pods of a workload, terminating ones included.
 pub(crate) async fn pods_of(target: &dyn Target, workload: &ObjectKey) -> Step<Vec<Value>> {
     let mut pods = target.list("Pod", Some(&workload.namespace)).await?;
     pods.retain(|pod| is_of(pod, workload));
@@ -27,77 +32,90 @@ pub(crate) async fn pods_of(target: &dyn Target, workload: &ObjectKey) -> Step<V
 }
 
 impl Stage {
-    /// Waits until `is_done` accepts the workload's pods and the number that it asks for. A
-    /// container that cannot start ends the wait.
+    /// Waits until `is_done` accepts the workload's pods and its desired number of pods. Returns
+    /// the pods that are not terminating. A container that cannot start ends the wait.
     pub(crate) async fn await_pods(
         &mut self,
         key: &ObjectKey,
         is_done: impl Fn(&[Value], u64) -> Step<bool>,
     ) -> Step<Vec<Value>> {
-        let (target, unschedulable) = (self.target().await?, Cell::new(false));
-        let limit = self.default_timeout()
-            + self
-                .set()?
-                .get(key)
-                .and_then(Workload::of)
-                .as_ref()
-                .map(start_time)
-                .unwrap_or_default();
-        let poll = || async {
-            let live = target
-                .get(key)
-                .await?
-                .ok_or_else(|| Failure::broken(format!("{key} was not applied")))?;
-            let wanted = live["spec"]["replicas"]
-                .as_u64()
-                .or(live["status"]["desiredNumberScheduled"].as_u64())
-                .unwrap_or(1)
-                .max(1);
-            let pods = pods_of(target.as_ref(), key).await?;
-            unschedulable.set(
-                pods.iter()
-                    .filter_map(|pod| condition(pod, "PodScheduled"))
-                    .any(|scheduled| scheduled["status"] == "False"),
-            );
-            if is_done(&pods, wanted)? {
-                return Ok(Look::Ready(
-                    pods.into_iter().filter(|pod| !is_terminating(pod)).collect(),
-                ));
-            }
-            Ok(Look::NotYet(describe(
-                &pods,
-                &target.list("Event", Some(&key.namespace)).await?,
-                key,
-            )))
-        };
-        let wait = Until::within(limit)
+        let target = self.target().await?;
+        let mut timeout = self.default_timeout();
+        if let Some(workload) = self.set()?.get(key).and_then(Workload::of) {
+            timeout += start_time(&workload);
+        }
+
+        let has_unschedulable = Cell::new(false);
+        let poll = || poll_pods(target.as_ref(), key, &is_done, &has_unschedulable);
+        let wait = Until::within(timeout)
             .on(target.changes())
             .met(format!("the pods of {key} to be ready"), poll);
         let pods = self.while_these_start(std::slice::from_ref(key), wait).await;
-        let record = unschedulable.get().then(|| {
+
+        let record = has_unschedulable.get().then(|| {
             Assumption::hindering(Kind::Invented, "nodes", format!("no node here can run {key}"))
         });
         pods.map_err(|failure| failure.held_against(record))
     }
 
-    /// Waits until the workload has all its pods, and each is ready and `counts`.
+    /// Waits until the workload has all its pods, and each is ready and passes `is_acceptable`.
     pub(crate) async fn ready_pods(
         &mut self,
         key: &ObjectKey,
-        counts: impl Fn(&Value) -> Step<bool>,
+        is_acceptable: impl Fn(&Value) -> Step<bool>,
     ) -> Step<Vec<Value>> {
-        let is_done = |pods: &[Value], wanted| {
-            let staying = pods.iter().filter(|pod| !is_terminating(pod));
-            let fits = staying
-                .map(|pod| Ok(counts(pod)? && holds(pod, "Ready")))
-                .collect::<Step<Vec<bool>>>()?;
-            Ok(fits.len() as u64 >= wanted && !fits.contains(&false))
-        };
-        self.await_pods(key, is_done).await
+        self.await_pods(key, |pods, desired| are_all_ready(pods, desired, &is_acceptable)).await
     }
 }
 
-/// The volume that holds this directory of a container.
+/// Polls a workload's pods once, and sets `has_unschedulable` to whether one cannot be scheduled.
+async fn poll_pods(
+    target: &dyn Target,
+    key: &ObjectKey,
+    is_done: impl Fn(&[Value], u64) -> Step<bool>,
+    has_unschedulable: &Cell<bool>,
+) -> Step<Look<Vec<Value>>> {
+    let Some(workload) = target.get(key).await? else {
+        return Err(Failure::broken(format!("{key} was not applied")));
+    };
+    let mut pods = pods_of(target, key).await?;
+    has_unschedulable.set(pods.iter().any(is_unschedulable));
+
+    if is_done(&pods, desired_pods(&workload))? {
+        pods.retain(|pod| !is_terminating(pod));
+        return Ok(Look::Ready(pods));
+    }
+    let events = target.list("Event", Some(&key.namespace)).await?;
+    Ok(Look::NotYet(describe(&pods, &events, key)))
+}
+
+/// Returns how many pods a live workload asks for, but at least 1.
+fn desired_pods(workload: &Value) -> u64 {
+    let replicas = workload["spec"]["replicas"].as_u64();
+    let daemon_pods = workload["status"]["desiredNumberScheduled"].as_u64();
+    replicas.or(daemon_pods).unwrap_or(1).max(1)
+}
+
+fn is_unschedulable(pod: &Value) -> bool {
+    condition(pod, "PodScheduled").is_some_and(|scheduled| scheduled["status"] == "False")
+}
+
+/// Whether at least `desired` pods are not terminating, and all of those are ready and acceptable.
+fn are_all_ready(
+    pods: &[Value],
+    desired: u64,
+    is_acceptable: impl Fn(&Value) -> Step<bool>,
+) -> Step<bool> {
+    let mut count: u64 = 0;
+    let mut all_ready = true;
+    for pod in pods.iter().filter(|pod| !is_terminating(pod)) {
+        count += 1;
+        all_ready &= is_acceptable(pod)? && holds(pod, "Ready");
+    }
+    Ok(count >= desired && all_ready)
+}
+
+/// Returns the volume that holds this directory of a container.
 pub(in crate::scenario::steps) fn volume_at<'p>(
     pod: &'p Value,
     container: &str,
@@ -111,12 +129,12 @@ pub(in crate::scenario::steps) fn volume_at<'p>(
     list(pod, "/spec/volumes").iter().find(|volume| volume["name"] == deepest["name"])
 }
 
-/// Whether the pod is about to be gone.
+/// Whether the pod is being deleted.
 pub(crate) fn is_terminating(pod: &Value) -> bool {
     !pod["metadata"]["deletionTimestamp"].is_null()
 }
 
-/// What is seen of the pods, in one sentence each.
+/// Describes the state of each pod for the message of a timeout, or else why there is no pod.
 pub(in crate::scenario::steps) fn describe(
     pods: &[Value],
     events: &[Value],
@@ -124,56 +142,59 @@ pub(in crate::scenario::steps) fn describe(
 ) -> String {
     if pods.is_empty() {
         // The workload or its ReplicaSet has a warning if it could not create a pod.
-        let warning = events
-            .iter()
-            .rfind(|event| event["type"] == "Warning" && makes(workload, &event["involvedObject"]));
-        return format!(
-            "no pod of {workload}; {}",
-            warning.map_or_else(|| last_event(events, workload), words)
-        );
+        let warning = events.iter().rfind(|event| {
+            event["type"] == "Warning" && creates_pods_of(workload, &event["involvedObject"])
+        });
+        let reason = match warning {
+            Some(warning) => describe_event(warning),
+            None => last_event(events, workload),
+        };
+        return format!("no pod of {workload}; {reason}");
     }
-    pods.iter()
-        .map(|pod| {
-            let key = key_of(pod);
-            let states: Vec<String> = ContainerStatus::lasting(pod).map(state).collect();
-            let ending = if is_terminating(pod) { ", ending" } else { "" };
-            format!(
-                "{} is {}{ending} [{}]; {}",
-                key.name,
-                pod["status"]["phase"].as_str().unwrap_or("without a phase"),
-                states.join(", "),
-                last_event_of(events, pod)
-            )
-        })
-        .collect::<Vec<_>>()
-        .join(" | ")
+
+    let descriptions: Vec<String> = pods.iter().map(|pod| describe_pod(pod, events)).collect();
+    descriptions.join(" | ")
 }
 
-fn state(ContainerStatus { name, ready, state, restarts, .. }: ContainerStatus<'_>) -> String {
-    format!("{name} {}, {state}, restarts {restarts}", if ready { "ready" } else { "not ready" })
+fn describe_pod(pod: &Value, events: &[Value]) -> String {
+    let name = key_of(pod).name;
+    let phase = pod["status"]["phase"].as_str().unwrap_or("without a phase");
+    let ending = if is_terminating(pod) { ", ending" } else { "" };
+    let containers: Vec<String> = ContainerStatus::lasting(pod).map(describe_container).collect();
+    format!("{name} is {phase}{ending} [{}]; {}", containers.join(", "), last_event_of(events, pod))
 }
 
-/// The last event about the object, with its reason.
+fn describe_container(status: ContainerStatus<'_>) -> String {
+    let ContainerStatus { name, ready, state, restarts, .. } = status;
+    let readiness = if ready { "ready" } else { "not ready" };
+    format!("{name} {readiness}, {state}, restarts {restarts}")
+}
+
+/// Returns the reason and message of the last event about the object.
 pub(in crate::scenario::steps) fn last_event(events: &[Value], key: &ObjectKey) -> String {
-    last(events, key, |about| {
-        about["kind"] == key.kind.as_str() && about["name"] == key.name.as_str()
+    describe_last_event(events, key, |object| {
+        object["kind"] == key.kind.as_str() && object["name"] == key.name.as_str()
     })
 }
 
-/// The last event about this pod, with its reason, and not about an earlier one of its name, as a
-/// StatefulSet makes them.
+/// Returns the reason and message of the last event about this pod. It compares UIDs, because a
+/// StatefulSet reuses the names of its pods.
 pub(in crate::scenario::steps) fn last_event_of(events: &[Value], pod: &Value) -> String {
-    last(events, &key_of(pod), |about| about["uid"] == pod["metadata"]["uid"])
+    describe_last_event(events, &key_of(pod), |object| object["uid"] == pod["metadata"]["uid"])
 }
 
-fn last(events: &[Value], key: &ObjectKey, is_about: impl Fn(&Value) -> bool) -> String {
-    events
-        .iter()
-        .rfind(|event| is_about(&event["involvedObject"]))
-        .map_or_else(|| format!("no event about {key}"), words)
+fn describe_last_event(
+    events: &[Value],
+    key: &ObjectKey,
+    is_the_object: impl Fn(&Value) -> bool,
+) -> String {
+    match events.iter().rfind(|event| is_the_object(&event["involvedObject"])) {
+        Some(event) => describe_event(event),
+        None => format!("no event about {key}"),
+    }
 }
 
-fn words(event: &Value) -> String {
+fn describe_event(event: &Value) -> String {
     format!(
         "{}: {}",
         event["reason"].as_str().unwrap_or_default(),
@@ -181,18 +202,20 @@ fn words(event: &Value) -> String {
     )
 }
 
-/// Whether an object makes the pods of the workload: it is the workload, or its replica set or job,
-/// `name-hash`.
-fn makes(workload: &ObjectKey, object: &Value) -> bool {
-    let (kind, name) =
-        (object["kind"].as_str().unwrap_or_default(), object["name"].as_str().unwrap_or_default());
-    let of_a_set =
-        || name.strip_prefix(&workload.name)?.strip_prefix('-').map(|rest| !rest.contains('-'));
-    kind == workload.kind && name == workload.name
-        || matches!(kind, "ReplicaSet" | "Job") && of_a_set().unwrap_or_default()
+/// Whether an object creates the pods of the workload: it is the workload itself, or its ReplicaSet
+/// or Job, which is named `WORKLOAD-HASH`.
+fn creates_pods_of(workload: &ObjectKey, object: &Value) -> bool {
+    let kind = object["kind"].as_str().unwrap_or_default();
+    let name = object["name"].as_str().unwrap_or_default();
+    if kind == workload.kind && name == workload.name {
+        return true;
+    }
+
+    let hash = name.strip_prefix(&workload.name).and_then(|rest| rest.strip_prefix('-'));
+    matches!(kind, "ReplicaSet" | "Job") && hash.is_some_and(|hash| !hash.contains('-'))
 }
 
-/// How often the container was restarted.
+/// Returns how often the container was restarted.
 pub(in crate::scenario::steps) fn restarts(pod: &Value, container: &str) -> u64 {
     ContainerStatus::of(pod, container).restarts
 }
@@ -202,28 +225,37 @@ pub(crate) fn container_in(pod: &Value, container: &str) -> ContainerRef {
     ContainerRef { namespace: key.namespace, pod: key.name, container: container.to_owned() }
 }
 
-/// How long the manifests let a workload take until its pods are ready.
+/// Returns how long the manifests allow a workload to take until its pods are ready.
 pub(in crate::scenario::steps) fn start_time(workload: &Workload<'_>) -> Duration {
-    let seconds = |probe: &Value, threshold: &str, default: u64| {
-        let field = |name: &str, default| probe[name].as_u64().unwrap_or(default);
-        if probe.is_null() {
-            0
-        } else {
-            field("initialDelaySeconds", 0) + field("periodSeconds", 10) * field(threshold, default)
-        }
-    };
-    let of = |json: &Value| {
-        seconds(&json["startupProbe"], "failureThreshold", 3)
-            + seconds(&json["readinessProbe"], "successThreshold", 1)
-    };
-    let (spec, probes) = (
-        &workload.object.json["spec"],
-        workload.containers().map(|container| of(container.json)).max().unwrap_or(0),
-    );
-    let is_ordered =
+    let spec = &workload.object.json["spec"];
+    let slowest_container =
+        workload.containers().map(|container| seconds_until_ready(container.json)).max();
+    let min_ready_seconds = spec["minReadySeconds"].as_u64().unwrap_or(0);
+    let seconds_per_pod = slowest_container.unwrap_or(0) + min_ready_seconds;
+
+    let starts_one_by_one =
         workload.object.kind() == "StatefulSet" && spec["podManagementPolicy"] != "Parallel";
-    let pods = workload.replicas().filter(|_| is_ordered).unwrap_or(1).max(1);
-    Duration::from_secs((probes + spec["minReadySeconds"].as_u64().unwrap_or(0)) * pods)
+    let rounds = if starts_one_by_one { workload.replicas().unwrap_or(1).max(1) } else { 1 };
+    Duration::from_secs(seconds_per_pod * rounds)
+}
+
+/// Returns how long the startup and readiness probes of a container may take together.
+fn seconds_until_ready(container: &Value) -> u64 {
+    let startup = &container["startupProbe"];
+    let readiness = &container["readinessProbe"];
+    probe_seconds(startup, "failureThreshold", DEFAULT_FAILURE_THRESHOLD)
+        + probe_seconds(readiness, "successThreshold", DEFAULT_SUCCESS_THRESHOLD)
+}
+
+/// Returns how long a probe takes to reach a threshold, or 0 if the probe is not defined.
+fn probe_seconds(probe: &Value, threshold_field: &str, default_threshold: u64) -> u64 {
+    if probe.is_null() {
+        return 0;
+    }
+    let delay = probe["initialDelaySeconds"].as_u64().unwrap_or(0);
+    let period = probe["periodSeconds"].as_u64().unwrap_or(DEFAULT_PERIOD_SECONDS);
+    let threshold = probe[threshold_field].as_u64().unwrap_or(default_threshold);
+    delay + period * threshold
 }
 
 #[cfg(test)]

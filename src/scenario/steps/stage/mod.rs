@@ -1,4 +1,8 @@
-//! The stage of a scenario: which manifests, on which target, and what applying them came to.
+//! The stage of a scenario: its manifests, the target that runs them, and the result of applying
+//! them.
+//!
+//! Each scenario's `World` has one [`Stage`]. The first steps load a set of manifests and apply it,
+//! and later steps reach both through the stage. The child modules add methods for one topic each.
 
 pub(crate) mod admission;
 pub(crate) mod assumed;
@@ -38,52 +42,67 @@ use crate::{
         runbook::Scope,
         steps::{Failure, Step},
     },
-    targets::{Applied, ContainerRef, Target},
+    survival::events::Fills,
+    targets::{Applied, ContainerRef, Refusal, Target, TargetError},
 };
 use serde_json::Value;
 pub(crate) use sets::file_near;
 use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use tempfile::TempDir;
 
-/// What a scenario runs on.
+/// The manifests and the target of one scenario, with the notes and assumptions for its report.
 pub(crate) struct Stage {
     pub(crate) case: Case,
     evidence: Evidence,
-    /// What the report says beside the outcome.
+    /// Sentences that the report shows beside the outcome.
     pub(in crate::scenario::steps) notes: Vec<String>,
-    /// The example programs that ran in the place of images.
+    /// The example programs that ran in place of images.
     pub(crate) fixtures: Vec<String>,
     pub(crate) assumed: assumed::Assumed,
+    /// The pool of environments from which the scenario takes its target.
     pub(in crate::scenario::steps) places: Arc<Places>,
+
+    /// The target, wrapped so that its calls are recorded as evidence. `None` until its first use.
     target: Option<Arc<dyn Target>>,
     /// The same target, without the recording of its calls.
     unrecorded: Option<Arc<dyn Target>>,
+
+    /// The current manifests. `None` until a step loads them.
     set: Option<Arc<ManifestSet>>,
     stand_ins: stand_ins::StandIns,
     /// The set with its stand-ins, before any step changed it.
     as_read: Option<Arc<ManifestSet>>,
     /// The name of the user's variant that the set is from.
     pub(in crate::scenario::steps) overlay: Option<String>,
-    /// The roles of its containers, found at the first use.
+    /// The roles of the set's containers, computed at the first use.
     roles: OnceCell<Arc<Roles>>,
-    /// Those of the whole manifests, if the set holds only what Redis needs.
+    /// The applications of the whole manifests, if the set holds only the objects that Redis needs.
     pub(in crate::scenario::steps) applications: Option<Arc<Applications>>,
-    /// The use that a step has stated.
+    /// The use of Redis, such as a cache, if a step has stated one.
     pub(in crate::scenario::steps) stated_use: Option<Use>,
+
+    /// The target's report on the applied objects. `None` until a step applies them.
     applied: Option<Applied>,
-    /// The case's mutant has changed something.
+    /// Whether the case's mutant (a deliberate mistake in the manifests) has changed something.
     pub(in crate::scenario::steps) mutated: bool,
-    /// The set holds only what Redis needs, and has a stand-in for all that is in no file.
+    /// Whether the set holds only the objects that Redis needs, with a stand-in for each one that
+    /// is in no file.
     is_complete: bool,
     has_failed_to_start: bool,
-    /// Redis did not start, and the remaining checks have only the manifests.
+    /// Whether the remaining checks have only the manifests, because Redis did not start.
     pub(in crate::scenario::steps) reads_only_files: bool,
     /// The objects that were left out because the API server refuses them.
-    pub(super) refused: Vec<crate::targets::Refusal>,
+    pub(super) refused: Vec<Refusal>,
     /// A storage class that this scenario must not have.
     pub(in crate::scenario::steps) absent_class: Option<String>,
-    /// The tree as this scenario may change it, and the folder that goes with the scenario.
-    copy: Option<(PathBuf, TempDir)>,
+    copy: Option<TreeCopy>,
+}
+
+/// A temporary copy of the user's manifest tree, which the scenario may change.
+struct TreeCopy {
+    path: PathBuf,
+    /// Deletes the copy when the scenario ends.
+    _folder: TempDir,
 }
 
 impl Stage {
@@ -119,12 +138,12 @@ impl Stage {
         }
     }
 
-    /// Where this scenario's evidence goes.
+    /// Returns the writer of this scenario's evidence folder.
     pub(crate) fn evidence(&self) -> &Evidence {
         &self.evidence
     }
 
-    /// One sentence for the report: a measured figure, a stated loss.
+    /// Adds a sentence to the report, such as a measured figure or a stated loss.
     pub(crate) fn note(&mut self, note: impl Into<String>) {
         let note = note.into();
         self.evidence.timeline("note", serde_json::json!({ "note": note }));
@@ -133,42 +152,43 @@ impl Stage {
         }
     }
 
-    /// The limit of this machine that a container ran into.
+    /// Returns a failure if a container ran into a limit of this machine.
     pub(in crate::scenario::steps) async fn limit_hit(&self) -> Option<Failure> {
         self.unrecorded.as_ref()?.limit_hit().await.map(Failure::from)
     }
 
-    /// Gathers what the target knows.
+    /// Saves the target's diagnostics as evidence.
     pub(in crate::scenario::steps) async fn gather(&self) {
         if let Some(target) = &self.target {
             diagnose(target.as_ref(), &self.evidence).await;
         }
     }
 
-    /// Gives the place back, which takes the target down unless others are still looking at it.
+    /// Releases the environment. That shuts the target down unless other scenarios still share it.
     pub(in crate::scenario::steps) async fn down(&mut self) -> Step {
         self.unrecorded = None;
         Ok(self.places.give_back(&self.case, self.target.take()).await?)
     }
 
-    /// Where the scenario runs, once it runs anywhere.
+    /// Returns the target without creating one. `None` if there is none yet, or if only the
+    /// manifests are being checked.
     pub(in crate::scenario::steps) fn standing(&self) -> Option<&Arc<dyn Target>> {
-        self.target.as_ref().filter(|_| !self.reads_only_files)
+        if self.reads_only_files { None } else { self.target.as_ref() }
     }
 
-    /// The timeout for what neither the manifests nor the document limit.
+    /// Returns the timeout for waits that neither the manifests nor the document limit.
     pub(crate) fn default_timeout(&self) -> Duration {
         self.places.patience()
     }
 
-    /// The set that this scenario speaks of.
+    /// Returns the current manifests. Fails if no step has loaded any.
     pub(crate) fn set(&self) -> Step<Arc<ManifestSet>> {
         self.set.clone().ok_or_else(|| {
             Failure::broken("no manifests were named by a Given; begin with: Given Redis runs")
         })
     }
 
-    /// Who is who in that set.
+    /// Returns the role of each container in the manifests: Redis, Sentinel, exporter or client.
     pub(crate) fn roles(&self) -> Step<Arc<Roles>> {
         let set = self.set()?;
         Ok(Arc::clone(self.roles.get_or_init(|| Arc::new(Roles::of(&set)))))
@@ -183,8 +203,8 @@ impl Stage {
         Ok(applications)
     }
 
-    /// What the applications do with a Redis. A feature says itself what matters, so only a step
-    /// states a use for it.
+    /// Returns how the applications use a Redis. A feature states its own requirements, so its
+    /// stated use comes from a step and not from the config file.
     pub(in crate::scenario::steps) fn usage(
         &self,
         applications: &Applications,
@@ -193,11 +213,13 @@ impl Stage {
         if self.case.tagged_event().is_some() {
             return self.case.subject.config.usage(applications, redis);
         }
+
         let is_under_test = self.redis().is_ok_and(|own| own.role.server.id == redis.server.id);
-        applications.usage(redis, self.stated_use.filter(|_| is_under_test), false)
+        let stated_use = if is_under_test { self.stated_use } else { None };
+        applications.usage(redis, stated_use, false)
     }
 
-    /// Where it runs, made at the first call.
+    /// Returns the target. The first call takes an environment from the pool.
     pub(crate) async fn target(&mut self) -> Step<Arc<dyn Target>> {
         if self.reads_only_files {
             return Err(Failure::broken("Redis did not start"));
@@ -205,33 +227,36 @@ impl Stage {
         if let Some(target) = &self.target {
             return Ok(Arc::clone(target));
         }
+
         let target = self.places.take(&self.case).await?;
         self.unrecorded = Some(Arc::clone(&target));
         let target: Arc<dyn Target> =
             Arc::new(Recorded::new(target, self.evidence().clone(), self.case.manner()));
         self.target = Some(Arc::clone(&target));
-        if self
-            .case
-            .injected()
-            .any(|event| event.traits().fills == Some(crate::survival::events::Fills::Volume))
-        {
+
+        let fills_volume =
+            self.case.injected().any(|event| event.traits().fills == Some(Fills::Volume));
+        if fills_volume {
             match target.make_volumes_resizable().await {
-                // The event reports that, once it knows its Redis.
-                Ok(()) | Err(crate::targets::TargetError::Unsupported(_)) => {}
+                // The event itself reports missing support, once it knows its Redis.
+                Ok(()) | Err(TargetError::Unsupported(_)) => {}
                 Err(error) => return Err(error.into()),
             }
         }
         Ok(target)
     }
 
-    /// The target for the `kubectl` of a runbook. What it applies is changed to fit the cluster, as
-    /// the manifests were.
+    /// Returns the target for the `kubectl` of a runbook. The objects that it applies are changed
+    /// to fit the cluster, as the manifests were.
     pub(in crate::scenario::steps) async fn target_of_runbooks(&mut self) -> Step<Arc<dyn Target>> {
         let target = self.target().await?;
-        let (Some(unrecorded), Some(_)) = (&self.unrecorded, &self.applied) else {
+        if self.applied.is_none() {
             return Ok(target);
-        };
-        let (stand_ins, written) = (self.stand_ins.clone(), self.written()?);
+        }
+        let Some(unrecorded) = &self.unrecorded else { return Ok(target) };
+
+        let stand_ins = self.stand_ins.clone();
+        let written = self.written()?;
         let crashing: Vec<_> =
             self.left_out_exporters().into_iter().map(|crash| crash.exporter).collect();
         let recorded =
@@ -241,7 +266,7 @@ impl Stage {
         })))
     }
 
-    /// What the tools of a runbook know of this scenario.
+    /// Returns the context in which the tools of a runbook run.
     pub(in crate::scenario::steps) fn scope_of_runbooks(&self) -> Scope {
         Scope {
             options: self.case.subject.options.clone(),
@@ -252,7 +277,7 @@ impl Stage {
         }
     }
 
-    /// Other objects were applied than those of the last `apply`.
+    /// Adds the target's report on objects that were applied after the last `apply`.
     pub(crate) fn also_applied(&mut self, others: &Applied) {
         self.assumed.extend(others.assumed.iter().cloned());
         if let Some(applied) = &mut self.applied {
@@ -264,20 +289,20 @@ impl Stage {
         }
     }
 
-    /// Speaks of this set from now on.
+    /// Makes `set` the current manifests.
     pub(crate) fn keep_set(&mut self, set: Arc<ManifestSet>) {
         self.set = Some(set);
         self.roles = OnceCell::new();
     }
 
-    /// What applying came to.
+    /// Returns the target's report on the applied objects. Fails if no step has applied any.
     pub(crate) fn applied(&self) -> Step<&Applied> {
         self.applied.as_ref().ok_or_else(|| {
             Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
         })
     }
 
-    /// A live object, which must be there.
+    /// Fetches an object from the cluster. `None` if it does not exist.
     pub(in crate::scenario::steps) async fn live(
         &mut self,
         kind: &str,
@@ -292,16 +317,16 @@ impl Stage {
     pub(crate) async fn watch<T>(
         &self,
         limit: Duration,
-        what: String,
+        goal: String,
         poll: impl AsyncFn(&dyn Target) -> Step<Look<T>>,
     ) -> Step<T> {
         let target = self.standing().ok_or_else(|| {
             Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
         })?;
-        Until::within(limit).on(target.changes()).met(what, || poll(target.as_ref())).await
+        Until::within(limit).on(target.changes()).met(goal, || poll(target.as_ref())).await
     }
 
-    /// A command in a container, which must succeed.
+    /// Runs a command in a container and returns its stdout. Fails unless it exits with 0.
     pub(crate) async fn ask(&mut self, container: &ContainerRef, command: &[&str]) -> Step<String> {
         let output = self.target().await?.exec(container, command, b"").await?;
         let stdout = String::from_utf8_lossy(&output.stdout).trim_end().to_owned();

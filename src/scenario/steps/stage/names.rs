@@ -10,72 +10,79 @@ use crate::{
 };
 
 const DEFAULT_CONTAINER: &str = "/metadata/annotations/kubectl.kubernetes.io~1default-container";
+/// How many objects an error message lists at most.
+const MAX_LISTED: usize = 10;
 
-/// The workload and the container that `NAME` or `NAME:CONTAINER` means. The default container is
-/// that of `kubectl exec`.
+/// Resolves `NAME` or `NAME:CONTAINER` to a workload and the name of one of its containers. The
+/// default container is the one that `kubectl exec` would choose.
 pub(in crate::scenario::steps) fn workload<'s>(
     set: &'s ManifestSet,
     name: &str,
 ) -> Step<(Workload<'s>, &'s str)> {
     let (name, container) = name.split_once(':').unwrap_or((name, ""));
-    let object = only(
-        "workload",
-        name,
-        &set.workloads().map(|workload| workload.object).collect::<Vec<_>>(),
-    )?;
-    let workload = Workload::of(object).filter(Workload::lasts);
-    let workload = workload.ok_or_else(|| {
-        Failure::broken(format!("{} has no pods that keep running", object.key()))
-    })?;
+    let candidates: Vec<&Object> = set.workloads().map(|workload| workload.object).collect();
+    let object = only("workload", name, &candidates)?;
+    let Some(workload) = Workload::of(object).filter(Workload::lasts) else {
+        return Err(Failure::broken(format!("{} has no pods that keep running", object.key())));
+    };
+
     let wanted = if container.is_empty() {
         text(&object.json, &format!("{}{DEFAULT_CONTAINER}", workload.template))
     } else {
         container
     };
-    let all: Vec<&str> = workload
+    let containers: Vec<&str> = workload
         .containers()
         .filter(|container| !container.init)
         .map(|container| container.name())
         .collect();
-    match all.iter().find(|name| wanted.is_empty() || **name == wanted) {
+    match containers.iter().copied().find(|name| wanted.is_empty() || *name == wanted) {
         Some(container) => Ok((workload, container)),
         None => Err(Failure::broken(format!(
             "{} has no container {wanted}; it has: {}",
             object.key(),
-            all.join(", ")
+            containers.join(", ")
         ))),
     }
 }
 
-/// The Service and the port that `NAME` or `NAME:PORT` means.
+/// Resolves `NAME` or `NAME:PORT` to a Service and a port number. `PORT` is a number or a name.
 pub(in crate::scenario::steps) fn service<'s>(
     set: &'s ManifestSet,
     name: &str,
 ) -> Step<(&'s Object, u64)> {
     let (name, wanted) = name.split_once(':').unwrap_or((name, ""));
-    let service = only("Service", name, &set.of_kind("Service").collect::<Vec<_>>())?;
-    let ports = list(&service.json, "/spec/ports")
-        .iter()
-        .filter_map(|port| Some((text(port, "/name"), port["port"].as_u64()?)));
-    let matching = ports.clone().filter(|(name, number)| {
-        wanted.is_empty() || *name == wanted || number.to_string() == wanted
-    });
-    if let [(_, port)] = matching.collect::<Vec<_>>()[..] {
+    let candidates: Vec<&Object> = set.of_kind("Service").collect();
+    let service = only("Service", name, &candidates)?;
+
+    let mut ports = Vec::new();
+    let mut matching = Vec::new();
+    for entry in list(&service.json, "/spec/ports") {
+        let Some(port) = entry["port"].as_u64() else { continue };
+        ports.push(port);
+        if wanted.is_empty() || text(entry, "/name") == wanted || port.to_string() == wanted {
+            matching.push(port);
+        }
+    }
+    if let [port] = matching[..] {
         return Ok((service, port));
     }
+
     // The name of a headless Service, and so of a Compose service, leads to every port.
-    if let Some(port) = wanted.parse().ok().filter(|_| service.json["spec"]["clusterIP"] == "None")
-    {
+    let is_headless = service.json["spec"]["clusterIP"] == "None";
+    if is_headless && let Ok(port) = wanted.parse::<u64>() {
         return Ok((service, port));
     }
-    let mut all: Vec<String> = ports.map(|(_, number)| format!("\"{name}:{number}\"")).collect();
-    if all.is_empty() {
-        all.push(format!("\"{name}:PORT\""));
+
+    let mut choices: Vec<String> =
+        ports.iter().map(|number| format!("\"{name}:{number}\"")).collect();
+    if choices.is_empty() {
+        choices.push(format!("\"{name}:PORT\""));
     }
-    Err(Failure::broken(format!("name one port of {}: {}", service.key(), all.join(" or "))))
+    Err(Failure::broken(format!("name one port of {}: {}", service.key(), choices.join(" or "))))
 }
 
-/// The workload of this name that runs Redis.
+/// Returns the workload of this name that runs Redis.
 pub(in crate::scenario::steps) fn redis<'s>(
     set: &'s ManifestSet,
     roles: &Roles,
@@ -87,51 +94,52 @@ pub(in crate::scenario::steps) fn redis<'s>(
     only("Redis", name, &workloads)
 }
 
-/// The claim template of a StatefulSet that a name means: its own, `data`, or that of a pod's
-/// claim, `data-redis-0`.
+/// Returns the name of a claim template of the StatefulSet. `name` is either that of the template
+/// (`data`) or that of a pod's claim (`data-redis-0`).
 pub(in crate::scenario::steps) fn claim_template<'s>(
     stateful_set: &'s Object,
     name: &str,
 ) -> Option<&'s str> {
-    let stem = name
-        .rsplit_once('-')
-        .filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())
-        .map(|(stem, _)| stem);
-    let mut templates = list(&stateful_set.json, "/spec/volumeClaimTemplates")
-        .iter()
-        .map(|claim| text(claim, "/metadata/name"));
-    templates.find(|template| {
-        *template == name || stem == Some(&format!("{template}-{}", stateful_set.name()))
-    })
+    let without_ordinal = match name.rsplit_once('-') {
+        Some((stem, ordinal)) if ordinal.parse::<u32>().is_ok() => Some(stem),
+        _ => None,
+    };
+
+    for claim in list(&stateful_set.json, "/spec/volumeClaimTemplates") {
+        let template = text(claim, "/metadata/name");
+        let claim_prefix = format!("{template}-{}", stateful_set.name());
+        if name == template || without_ordinal == Some(claim_prefix.as_str()) {
+            return Some(template);
+        }
+    }
+    None
 }
 
+/// Returns the only candidate with this name, and fails if there is none or there are several.
+/// `what` names the kind of object in the error message.
 pub(in crate::scenario::steps) fn only<'s>(
     what: &str,
     name: &str,
-    all: &[&'s Object],
+    candidates: &[&'s Object],
 ) -> Step<&'s Object> {
-    let listed = |objects: &[&Object]| {
-        objects
-            .iter()
-            .take(10)
-            .map(|object| object.key().to_string())
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
-    match &all.iter().copied().filter(|object| object.is_called(name)).collect::<Vec<_>>()[..] {
-        [object] => Ok(object),
-        [] if all.is_empty() => {
-            Err(Failure::broken(format!("the manifests have no {what} {name}, and no other")))
-        }
-        [] => Err(Failure::broken(format!(
-            "the manifests have no {what} {name}; they have: {}",
-            listed(all)
-        ))),
-        several => Err(Failure::broken(format!(
+    let matching: Vec<&Object> =
+        candidates.iter().copied().filter(|object| object.is_called(name)).collect();
+    let message = match matching[..] {
+        [object] => return Ok(object),
+        [] if candidates.is_empty() => format!("the manifests have no {what} {name}, and no other"),
+        [] => format!("the manifests have no {what} {name}; they have: {}", list_keys(candidates)),
+        _ => format!(
             "{name} is ambiguous: {}; write NAMESPACE/NAME or KIND/NAME",
-            listed(several)
-        ))),
-    }
+            list_keys(&matching)
+        ),
+    };
+    Err(Failure::broken(message))
+}
+
+fn list_keys(objects: &[&Object]) -> String {
+    let keys: Vec<String> =
+        objects.iter().take(MAX_LISTED).map(|object| object.key().to_string()).collect();
+    keys.join(", ")
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! What stands in the way of any set's Redis, read from its manifests before anything is waited
-//! for; each with its place.
+//! Finds the reasons that Redis or an application cannot run here, before any wait begins.
+//!
+//! Either the manifests hold no Redis, or a needed container was left out because no program on
+//! this machine stands in for its image. The failures name the line in the manifests if they can.
 
 use crate::{
     base::assumption::{Assumption, Kind, Topic},
@@ -15,159 +17,174 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// Why nothing can be tried where no container runs Redis: what the set holds instead.
+/// How many objects the message about a set without Redis lists at most.
+const MAX_LISTED: usize = 6;
+
+/// Returns the message for a set in which no container runs Redis. It says what the set holds
+/// instead.
 pub(in crate::scenario::steps) fn without_redis(set: &ManifestSet) -> String {
     let roles = Roles::of(set);
-    if let Some(reason) = roles.redis.iter().find_map(|redis| missing_start(set, &redis.server.id))
-    {
-        return reason;
+    for redis in &roles.redis {
+        if let Some(reason) = missing_start_file(set, &redis.server.id) {
+            return reason;
+        }
     }
-    if let [first, ..] = roles.sentinels.as_slice() {
+    if let Some(sentinel) = roles.sentinels.first() {
         return format!(
             "these manifests hold only Sentinels ({}, {}): add those of their Redis",
-            first.server.id.workload, first.server.id.place
+            sentinel.server.id.workload, sentinel.server.id.place
         );
     }
-    let some: Vec<String> = set
+
+    let listed: Vec<String> = set
         .objects
         .iter()
-        .take(6)
+        .take(MAX_LISTED)
         .map(|object| format!("{} ({})", object.key(), object.place))
         .collect();
-    let more = set.objects.len().saturating_sub(some.len());
+    let more = set.objects.len().saturating_sub(listed.len());
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    format!("no container of these manifests runs Redis; they hold {}{more}", some.join(", "))
+    format!("no container of these manifests runs Redis; they hold {}{more}", listed.join(", "))
 }
 
 /// Names the first file in the container's command whose ConfigMap or Secret the set lacks. With an
-/// empty stand-in, no Redis starts.
-fn missing_start(set: &ManifestSet, id: &ContainerId) -> Option<String> {
+/// empty stand-in for that file, Redis does not start.
+fn missing_start_file(set: &ManifestSet, id: &ContainerId) -> Option<String> {
     let object = set.get(&id.workload)?;
     let container =
         Workload::of(object)?.containers().find(|container| container.name() == id.name)?;
-    let mut words = container.items("command").chain(container.items("args"));
-    words.find_map(|(at, word)| {
-        let mut paths = word.as_str()?.split_whitespace().filter(|path| path.starts_with('/'));
-        let path = paths.find(|path| {
-            container.source_of_file(path).is_some_and(|(source, _)| set.get(&source).is_none())
-        })?;
-        Some(format!(
-            "{path} ({}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE",
-            object.place_of(&at)
-        ))
-    })
+
+    for (pointer, argument) in container.items("command").chain(container.items("args")) {
+        let Some(argument) = argument.as_str() else { continue };
+        for path in argument.split_whitespace().filter(|word| word.starts_with('/')) {
+            let Some((source, _)) = container.source_of_file(path) else { continue };
+            if set.get(&source).is_none() {
+                return Some(format!(
+                    "{path} ({}) is in a ConfigMap or Secret that no file holds: supply it by \
+                     --with FILE",
+                    object.place_of(&pointer)
+                ));
+            }
+        }
+    }
+    None
 }
 
 impl Stage {
-    /// Fails if a container without which the pod cannot serve has no program for its image.
+    /// Fails if a container that Redis needs, or one of its replicas or Sentinels, has no program
+    /// for its image.
     pub(in crate::scenario::steps) fn has_images_for_redis(&self) -> Step {
-        let (set, redis, applied) = (self.set()?, self.redis()?, self.applied()?);
-        for needed in needed(&set, self.roles()?.as_ref(), &redis) {
-            let Some(WithoutProgram { container, image, reason, .. }) =
-                applied.left_out(&redis.workload, needed.name())
-            else {
-                continue;
-            };
-            let place = needed.workload.object.place_of(&format!("{}/image", needed.pointer));
-            let advice = format!(
-                "name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}"
-            );
-            let text = format!(
-                "container {container} at {place} cannot start without this image; {}",
-                reason.as_ref().unwrap_or(&advice)
-            );
-            let record = Assumption::hindering(
-                Kind::StandIn,
-                image,
-                format!("no program stands in for {image}"),
-            );
-            return Err(Failure::unsupported(Capability::Program(image.clone()), text)
-                .standing_at([place])
-                .held_against(Some(record)));
+        let set = self.set()?;
+        let redis = self.redis()?;
+        let applied = self.applied()?;
+        let roles = self.roles()?;
+
+        for container in needed(&set, &roles, &redis) {
+            if let Some(left_out) = applied.left_out(&redis.workload, container.name()) {
+                return Err(needed_container_failure(&container, left_out));
+            }
         }
 
         // Without one of its replicas or Sentinels, the set would only seem broken.
-        let roles = self.roles()?;
         for (peer, _) in peers(&roles, &redis.role) {
-            if let Some(without) = applied.left_out(&peer.id.workload, &peer.id.name) {
-                return Err(missing_image(without, "program").standing_at([peer.id.place.clone()]));
+            if let Some(left_out) = applied.left_out(&peer.id.workload, &peer.id.name) {
+                return Err(missing_image(left_out, "program").standing_at([peer.id.place.clone()]));
             }
         }
         Ok(())
     }
 
-    /// The container of the workload that was not started and would answer at this port.
+    /// Returns the container of the workload that would listen on this port, if it was left out.
     pub(in crate::scenario::steps) fn left_out_at(
         &self,
         workload: &ObjectKey,
         port: u16,
     ) -> Step<Option<WithoutProgram>> {
-        let (set, roles, applied) = (self.set()?, self.roles()?, self.applied()?);
-        let declared = set
-            .get(workload)
-            .and_then(Workload::of)
-            .into_iter()
-            .flat_map(|workload| workload.containers());
-        let declared = declared
-            .filter(|container| container.ports().contains(&port))
-            .map(|container| container.name().to_owned());
-        let exporters = roles
-            .exporters
-            .iter()
-            .filter(|exporter| exporter.id.workload == *workload && exporter.port == port);
-        let mut names = declared.chain(exporters.map(|exporter| exporter.id.name.clone()));
-        Ok(names.find_map(|name| applied.left_out(workload, &name)).cloned())
+        let set = self.set()?;
+        let roles = self.roles()?;
+        let applied = self.applied()?;
+
+        let mut listeners: Vec<&str> = Vec::new();
+        if let Some(owner) = set.get(workload).and_then(Workload::of) {
+            let declared = owner.containers().filter(|container| container.ports().contains(&port));
+            listeners.extend(declared.map(|container| container.name()));
+        }
+        for exporter in &roles.exporters {
+            if exporter.id.workload == *workload && exporter.port == port {
+                listeners.push(exporter.id.name.as_str());
+            }
+        }
+        Ok(listeners.into_iter().find_map(|name| applied.left_out(workload, name)).cloned())
     }
 
-    /// A program must stand for the images of what was applied; where it is a fixture of ours, the
-    /// verdict says so. `program` is what the user's own would be called.
+    /// Fails unless a program runs for each image of an application. Records the example programs
+    /// among them, so that the verdict can name them. `program` is the name that the error message
+    /// suggests for the user's own program.
     pub(crate) fn has_a_program(&mut self, workload: &ObjectKey, program: &str) -> Step {
         self.may_start(workload)?;
         let applied = self.applied()?;
-        if let Some(without) =
-            applied.without_program.iter().find(|without| without.owner == *workload)
-        {
-            // The message about an image without a name of its own has that command already.
+
+        let left_out = applied.without_program.iter().find(|left_out| left_out.owner == *workload);
+        if let Some(left_out) = left_out {
             let set = self.set()?;
-            let built = set
-                .get(workload)
-                .filter(|service| service.is_built() && BuiltImage::of(&without.image).is_none());
-            return Err(match built {
-                Some(service) => missing_image(without, program)
-                    .within(&format!("run `docker compose build {}`", service.written_name())),
-                None => missing_image(without, program),
-            });
+            let mut failure = missing_image(left_out, program);
+            // The message about an image without a name of its own has this command already.
+            if let Some(service) = set.get(workload)
+                && service.is_built()
+                && BuiltImage::of(&left_out.image).is_none()
+            {
+                let advice = format!("run `docker compose build {}`", service.written_name());
+                failure = failure.within(&advice);
+            }
+            return Err(failure);
         }
+
         let fixtures = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
         let programs: BTreeSet<_> =
             fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
         self.fixtures = programs.into_iter().collect();
+
         self.assumed.touch(Topic::Applications);
         self.needs_real_settings(workload)
     }
 }
 
-/// The containers without which the pod of Redis cannot serve.
+/// Returns the containers without which the pod of Redis cannot serve.
 pub(super) fn needed<'s>(set: &'s ManifestSet, roles: &Roles, redis: &Redis) -> Vec<Container<'s>> {
-    let containers = set
-        .get(&redis.workload)
-        .and_then(Workload::of)
-        .into_iter()
-        .flat_map(|workload| workload.containers());
-    containers
+    let Some(workload) = set.get(&redis.workload).and_then(Workload::of) else { return Vec::new() };
+    workload
+        .containers()
         .filter(|container| {
             roles.is_awaited(container) || container.pointer == redis.container_pointer()
         })
         .collect()
 }
 
-/// The failure of a role for whose image there is no program here; `program` is what it would be
-/// called.
+/// Returns the failure for a container that the pod of Redis needs and that was left out.
+fn needed_container_failure(needed: &Container<'_>, left_out: &WithoutProgram) -> Failure {
+    let WithoutProgram { container, image, reason, .. } = left_out;
+    let place = needed.workload.object.place_of(&format!("{}/image", needed.pointer));
+    let advice =
+        format!("name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}");
+    let text = format!(
+        "container {container} at {place} cannot start without this image; {}",
+        reason.as_ref().unwrap_or(&advice)
+    );
+
+    let record =
+        Assumption::hindering(Kind::StandIn, image, format!("no program stands in for {image}"));
+    Failure::unsupported(Capability::Program(image.clone()), text)
+        .standing_at([place])
+        .held_against(Some(record))
+}
+
+/// Returns the failure for a container whose image has no program here. `program` is the name that
+/// the message suggests for the user's own program.
 pub(in crate::scenario::steps) fn missing_image(
-    without: &WithoutProgram,
+    left_out: &WithoutProgram,
     program: &str,
 ) -> Failure {
-    let WithoutProgram { image, reason, .. } = without;
+    let WithoutProgram { image, reason, .. } = left_out;
     let reason = reason.clone().unwrap_or_else(|| {
         format!(
             "no program here stands for it; name one in redis-conformance.yaml:  images: {{ \

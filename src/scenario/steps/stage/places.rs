@@ -1,7 +1,10 @@
-//! Where in the manifests something about Redis is written.
+//! Finds the line in the manifests to which a failure should point.
+//!
+//! A [`Place`] is a file with a line and a column. The lookups return `None` if the manifests are
+//! not loaded or hold nothing to point to.
 
 use crate::{
-    manifest::{Index, ObjectKey, Place},
+    manifest::{Index, Object, ObjectKey, Place},
     rules,
     scenario::steps::{
         Failure, Step,
@@ -10,98 +13,102 @@ use crate::{
 };
 
 impl Stage {
-    /// Where the manifests decide on one of these settings: the line that sets it, else the config
-    /// file or the container of Redis.
+    /// Returns the line that sets the first of these settings that Redis has, or else its config
+    /// file or its container.
     pub(crate) fn place_of_setting(&self, names: &[&str]) -> Option<Place> {
         let role = self.redis().ok()?.role;
-        let written = names.iter().find(|name| role.server.config.setting(name).is_some());
-        Some(role.server.place_of_setting(written.or(names.first())?))
+        let first_set = names.iter().find(|name| role.server.config.setting(name).is_some());
+        let name = first_set.or(names.first())?;
+        Some(role.server.place_of_setting(name))
     }
 
-    /// Where the manifests say under which data directory lies what.
+    /// Returns the line that decides which volume holds the data directory of Redis.
     pub(crate) fn place_of_data(&self) -> Option<Place> {
         self.redis().ok().map(|redis| redis.role.data.place)
     }
 
-    /// The failure for data that is gone after a restart, with the line and the fix of the rule
-    /// that predicts such a loss.
+    /// Completes a failure about data that is gone after a restart. It gets the line and the fix of
+    /// the rule that predicts such a loss, or else the line of the data volume.
     pub(crate) fn blame_persistence(&self, failure: Failure) -> Step<Failure> {
         let set = self.set()?;
         let applications = self.applications()?;
         let subject = self.redis()?.workload.to_string();
-        let mut predicted = rules::check(&Index::of(&set), self.roles()?.as_ref(), |redis| {
+
+        let predictions = rules::check(&Index::of(&set), self.roles()?.as_ref(), |redis| {
             self.usage(&applications, redis)
         });
-        predicted
-            .retain(|finding| finding.subject == subject && rules::category(&finding.id).is_loss());
-        Ok(match predicted.into_iter().next() {
+        let predicted_loss = predictions
+            .into_iter()
+            .find(|finding| finding.subject == subject && rules::category(&finding.id).is_loss());
+        Ok(match predicted_loss {
             Some(cause) => failure.pointing_to(cause.place).or_fixed_by(cause.fix),
             None => failure.pointing_to(self.place_of_data()),
         })
     }
 
-    /// The first line with this text in a file of a ConfigMap.
+    /// Returns the first line with this text in a file of a ConfigMap.
     pub(crate) fn place_in_config_maps(&self, text: &str) -> Option<Place> {
-        self.set().ok()?.of_kind("ConfigMap").find_map(|map| {
-            map.json["data"].as_object()?.iter().find_map(|(name, content)| {
-                let (content, key) = (content.as_str()?, map.place_of(&format!("/data/{name}")));
-                let below = content.lines().position(|line| line.contains(text))? as u64 + 1;
-                Some(if content.contains('\n') {
-                    Place { line: key.line + below, column: 0, ..key }
-                } else {
-                    key
-                })
-            })
-        })
+        let set = self.set().ok()?;
+        set.of_kind("ConfigMap").find_map(|config_map| find_in_config_map(config_map, text))
     }
 
-    /// Where a field of the Redis container stands, or would.
+    /// Returns the line of a field of the Redis container, or where the field would be.
     pub(in crate::scenario::steps) fn place_of_field(&self, field: &str) -> Option<Place> {
-        let (object, redis) = (self.redis_object().ok()?, self.redis().ok()?);
+        let object = self.redis_object().ok()?;
+        let redis = self.redis().ok()?;
         Some(object.place_of(&format!("{}{field}", redis.container_pointer())))
     }
 
-    /// The line that makes the Sentinels monitor the master, or else their container.
+    /// Returns the line that makes the Sentinels monitor the master, or else their container.
     pub(in crate::scenario::steps) fn place_of_monitor(&self) -> Option<Place> {
         let roles = self.roles().ok()?;
         let sentinel = roles.sentinels.first()?;
-        Some(
-            sentinel
-                .monitors
-                .first()
-                .map_or(&sentinel.server.id.place, |monitor| &monitor.place)
-                .clone(),
-        )
+        let place = match sentinel.monitors.first() {
+            Some(monitor) => &monitor.place,
+            None => &sentinel.server.id.place,
+        };
+        Some(place.clone())
     }
 
-    /// The line that sets this option of the Sentinels, or else the one that makes them monitor the
-    /// master.
+    /// Returns the line that sets this option of the Sentinels, or else the line that makes them
+    /// monitor the master.
     pub(in crate::scenario::steps) fn place_of_sentinel_option(&self, name: &str) -> Option<Place> {
-        let read = self
-            .roles()
-            .ok()?
-            .sentinels
-            .first()?
-            .server
-            .config
-            .sentinel_option(name)
-            .map(|option| option.place.clone());
-        read.or_else(|| self.place_in_config_maps(&format!("sentinel {name} ")))
-            .or_else(|| self.place_of_monitor())
+        let roles = self.roles().ok()?;
+        let sentinel = roles.sentinels.first()?;
+        if let Some(option) = sentinel.server.config.sentinel_option(name) {
+            return Some(option.place.clone());
+        }
+        self.place_in_config_maps(&format!("sentinel {name} ")).or_else(|| self.place_of_monitor())
     }
 
-    /// Where a field stands of the first object that belongs to Redis in this way; its workload
-    /// where there is none.
+    /// Returns the line of a field in the first object that `related_objects` lists and the set
+    /// holds, such as a NetworkPolicy of Redis. Falls back to the container of Redis.
     pub(in crate::scenario::steps) fn place_around(
         &self,
-        belongs: impl Fn(&Redis) -> Vec<ObjectKey>,
+        related_objects: impl Fn(&Redis) -> Vec<ObjectKey>,
         field: &str,
     ) -> Option<Place> {
-        let (set, redis) = (self.set().ok()?, self.redis().ok()?);
-        let object = belongs(&redis)
-            .iter()
-            .find_map(|key| set.get(key))
-            .map(|object| object.place_of(field));
-        Some(object.unwrap_or(redis.role.server.id.place))
+        let set = self.set().ok()?;
+        let redis = self.redis().ok()?;
+        let keys = related_objects(&redis);
+        match keys.iter().find_map(|key| set.get(key)) {
+            Some(object) => Some(object.place_of(field)),
+            None => Some(redis.role.server.id.place),
+        }
     }
+}
+
+fn find_in_config_map(config_map: &Object, text: &str) -> Option<Place> {
+    for (name, content) in config_map.json["data"].as_object()? {
+        let Some(content) = content.as_str() else { continue };
+        let Some(index) = content.lines().position(|line| line.contains(text)) else { continue };
+
+        let key = config_map.place_of(&format!("/data/{name}"));
+        if !content.contains('\n') {
+            return Some(key);
+        }
+        // A file of several lines begins on the line below its key.
+        return Some(Place { line: key.line + index as u64 + 1, column: 0, ..key });
+    }
+    None
 }

@@ -1,4 +1,8 @@
-//! The manifests of a scenario: as their files say, completed, and changed by a mutant.
+//! Loads the manifests of a scenario, and the other files of the user's tree.
+//!
+//! A set of manifests is rendered from its files. If the case has a mutant, which is a deliberate
+//! mistake that a scenario must catch, the mutant changes the set. Then the set is completed with
+//! stand-ins for the objects that are in no file.
 
 use crate::{
     base::{root::Root, trust::Trust},
@@ -8,10 +12,10 @@ use crate::{
     },
     plan::mutants::Change,
     scenario::{
-        case::Variant,
+        case::{Rendered, Subject, Variant},
         steps::{
             Failure, Step,
-            stage::{Stage, changes, stand_ins::StandIns, variants},
+            stage::{Stage, TreeCopy, changes, stand_ins::StandIns, variants},
         },
     },
     targets::Capability,
@@ -19,28 +23,27 @@ use crate::{
 use serde_json::json;
 use std::{
     collections::BTreeMap,
-    fs,
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-/// The file of this name in the manifests' folder, or in one above it.
+/// Returns the path of the file of this name in the manifests' folder or in a folder above it. If
+/// there is none, returns the path that it would have in `tree`.
 pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
     // The README above the manifests is about something else.
-    let folders = neighbourhood(tree, Root::CURRENT).into_iter().take(if name == "README.md" {
-        2
-    } else {
-        3
-    });
-    folders
+    let folder_count = if name == "README.md" { 2 } else { 3 };
+    neighbourhood(tree, Root::CURRENT)
+        .into_iter()
+        .take(folder_count)
         .map(|folder| folder.join(name))
         .find(|path| path.is_file())
         .unwrap_or_else(|| tree.join(name))
 }
 
 impl Stage {
-    /// Takes the set of that name, `.` being the system's own, changes it if the case is a
-    /// mutant's, and keeps it with its stand-ins.
+    /// Loads the variant of this name, or the system's own manifests for `.`. Applies the case's
+    /// mutant, adds the stand-ins, and makes the result the current set.
     pub(crate) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
         let written = self.mutate(self.case.subject.starts.repaired(set))?;
@@ -53,7 +56,8 @@ impl Stage {
         self.record_set(set)
     }
 
-    /// The same without stand-ins and without a cluster, for checks of the manifests alone.
+    /// Like [`Self::take_set`], but without stand-ins and without a cluster, for checks of the
+    /// manifests alone.
     pub(in crate::scenario::steps) async fn read_set(
         &mut self,
         name: &str,
@@ -64,7 +68,8 @@ impl Stage {
         self.record_set(set)
     }
 
-    /// Keeps a set that a runbook applied, with the objects of `--with` and its stand-ins.
+    /// Makes a set that a runbook applied the current one, with the objects of `--with` and its
+    /// stand-ins.
     pub(crate) async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> Step {
         let written =
             self.case.subject.supply(set).await.map_err(|error| Failure::from(error.as_ref()))?;
@@ -74,6 +79,7 @@ impl Stage {
         Ok(())
     }
 
+    /// Saves the set as evidence, reports its remarks, and makes it the current set.
     fn record_set(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
         self.evidence().manifests(&set).map_err(|error| Failure::broken(format!("{error:#}")))?;
         for (place, remark) in &set.remarks {
@@ -84,106 +90,130 @@ impl Stage {
         Ok(set)
     }
 
-    /// The set or variant as its files say, unless the mutant puts another in its place.
+    /// Renders the variant of this name, or the system's own manifests for `.`. A mutant may put
+    /// another variant in its place.
     pub(in crate::scenario::steps) async fn rendered(
         &mut self,
-        name: &str,
+        mut name: &str,
     ) -> Step<Arc<ManifestSet>> {
-        let mut name = name;
         if let Some(mutant) = self.case.mutant
             && let Change::Instead(other) = mutant.change
         {
             self.mutated = true;
             name = other;
         }
+
         let subject = Arc::clone(&self.case.subject);
         self.overlay = None;
         if name == "." {
-            return subject.manifests().await.map_err(|error| Failure::from(error.as_ref()));
+            return own_manifests(&subject).await;
         }
         match subject.variant(name).await {
-            Variant::Overlay(path, set) => {
-                self.overlay = Some(name.to_owned());
-                self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
-                if subject.parts.variants.contains_key(name) {
-                    subject.teach_secrets(self.evidence().redactor());
-                    if let (Ok(set), Ok(own)) = (&set, subject.manifests().await)
-                        && set.hashes() == own.hashes()
-                    {
-                        subject.remark(format!(
-                            "the variant {name} gives the same objects as {}; check its keys",
-                            subject.system.name
-                        ));
-                    }
-                }
-                set.inspect(|set| set.teach_secrets(self.evidence().redactor()))
-                    .map_err(|error| Failure::from(error.as_ref()))
-            }
-            Variant::Derived => {
-                let set =
-                    subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-                let known = subject.variant_names();
-                if !subject.parts.variants.is_empty()
-                    && variants::derivable().all(|derivable| derivable != name)
-                {
-                    return Err(Failure::broken(format!(
-                        "there is no variant {name}; the variants are: {}",
-                        known.join(", ")
-                    )));
-                }
-                let derived = variants::derive(name, set.as_ref(), self.built_ins())?;
-                self.note(format!(
-                    "the tree has no overlay {name}: the variant was made from its manifests"
-                ));
-                self.runs_derived(name);
-                self.assumed.extend(changes::between(&set, &derived.objects));
-                Ok(Arc::new(derived))
-            }
+            Variant::Overlay(path, rendered) => self.use_overlay(name, &path, rendered).await,
+            Variant::Derived => self.derive_variant(name).await,
         }
     }
 
-    /// Takes only what Redis needs of the manifests, with stand-ins for what is in no file.
+    /// Records that the scenario uses a variant that the user wrote, and returns its set.
+    async fn use_overlay(
+        &mut self,
+        name: &str,
+        path: &Path,
+        rendered: Rendered,
+    ) -> Step<Arc<ManifestSet>> {
+        self.overlay = Some(name.to_owned());
+        self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
+
+        let subject = &self.case.subject;
+        if subject.parts.variants.contains_key(name) {
+            subject.teach_secrets(self.evidence().redactor());
+            if let Ok(own) = subject.manifests().await
+                && let Ok(set) = &rendered
+                && set.hashes() == own.hashes()
+            {
+                subject.remark(format!(
+                    "the variant {name} gives the same objects as {}; check its keys",
+                    subject.system.name
+                ));
+            }
+        }
+
+        let set = rendered.map_err(|error| Failure::from(error.as_ref()))?;
+        set.teach_secrets(self.evidence().redactor());
+        Ok(set)
+    }
+
+    /// Derives a variant for which the tree has no overlay from the system's own manifests.
+    async fn derive_variant(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+        let subject = &self.case.subject;
+        let set = own_manifests(subject).await?;
+
+        let is_derivable = variants::derivable().any(|derivable| derivable == name);
+        if !is_derivable && !subject.parts.variants.is_empty() {
+            return Err(Failure::broken(format!(
+                "there is no variant {name}; the variants are: {}",
+                subject.variant_names().join(", ")
+            )));
+        }
+
+        let derived = variants::derive(name, set.as_ref(), self.built_ins())?;
+        self.note(format!(
+            "the tree has no overlay {name}: the variant was made from its manifests"
+        ));
+        self.runs_derived(name);
+        self.assumed.extend(changes::between(&set, &derived.objects));
+        Ok(Arc::new(derived))
+    }
+
+    /// Loads only the objects that Redis needs, with stand-ins for those that are in no file, and
+    /// makes them the current set.
     pub(in crate::scenario::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
-        let (set, left_alone) =
+        let (mut set, remark_on_unrelated) =
             self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
-        let whole =
-            self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let whole = own_manifests(&self.case.subject).await?;
         whole.teach_names(self.evidence().redactor());
+
         let workers = self.case.subject.workers().await;
-        let set = if self.case.runs_applications() && !workers.is_empty() {
-            Arc::new(workers.set.clone())
-        } else {
-            set
-        };
-        let left_alone = left_alone.filter(|_| workers.is_empty());
+        if self.case.runs_applications() && !workers.is_empty() {
+            set = Arc::new(workers.set.clone());
+        }
+
         let set = self.mutate(self.only_started(set))?;
-        self.applications = Some(if self.mutated {
+        let applications = if self.mutated {
             Arc::new(Applications::of_set(self.mutate(whole)?.as_ref()))
         } else {
             self.case.subject.applications().await
-        });
+        };
+        self.applications = Some(applications);
+
         let set = self.with_image_volumes(set).await?;
         let completed = self.completed(&set).await?;
         if self.case.runs_applications() {
             self.record_certificate(&completed.set);
         }
-        left_alone
-            .into_iter()
-            .chain(completed.remarks)
-            .for_each(|remark| self.case.subject.remark(remark));
+
+        if workers.is_empty()
+            && let Some(remark) = remark_on_unrelated
+        {
+            self.case.subject.remark(remark);
+        }
+        for remark in completed.remarks {
+            self.case.subject.remark(remark);
+        }
+
         self.is_complete = true;
         self.record_set(Arc::new(completed.set))
     }
 
-    /// All that the user wrote, also if the scenario runs only what Redis needs.
+    /// Returns all objects that the user wrote, even if the scenario runs only those that Redis
+    /// needs.
     pub(in crate::scenario::steps) async fn whole_set(&mut self) -> Step<Arc<ManifestSet>> {
         let written = self.written()?;
         if !self.is_complete {
             return Ok(written);
         }
 
-        let rendered =
-            self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let rendered = own_manifests(&self.case.subject).await?;
         let mut whole = Arc::unwrap_or_clone(self.mutate(rendered)?);
         // A later step may have applied a variant.
         whole.objects.retain(|object| written.get(&object.key()).is_none());
@@ -191,48 +221,45 @@ impl Stage {
         Ok(Arc::new(whole))
     }
 
-    /// A set of Compose services with the volumes that their pulled images declare.
+    /// Returns the set with the volumes that the pulled images of its Compose services declare.
     pub(in crate::scenario::steps) async fn with_image_volumes(
         &mut self,
         set: Arc<ManifestSet>,
     ) -> Step<Arc<ManifestSet>> {
         let mut declared = BTreeMap::new();
-        for container in set
-            .workloads()
-            .filter(|workload| workload.object.is_of_compose())
-            .flat_map(|workload| workload.containers())
-        {
-            let image = container.json["image"].as_str().unwrap_or_default();
-            declared.extend(
-                self.target()
-                    .await?
-                    .image_volumes(image)
-                    .await
-                    .map(|volumes| (image.to_owned(), volumes)),
-            );
+        for service in set.workloads().filter(|workload| workload.object.is_of_compose()) {
+            for container in service.containers() {
+                let image = container.json["image"].as_str().unwrap_or_default();
+                let target = self.target().await?;
+                if let Some(volumes) = target.image_volumes(image).await {
+                    declared.insert(image.to_owned(), volumes);
+                }
+            }
         }
-        Ok(if declared.is_empty() {
-            set
-        } else {
-            Arc::new(compose::with_image_volumes(&set, &declared))
-        })
+
+        if declared.is_empty() {
+            return Ok(set);
+        }
+        Ok(Arc::new(compose::with_image_volumes(&set, &declared)))
     }
 
-    /// The set with stand-ins that fit the cluster.
+    /// Returns the set with stand-ins that fit the cluster.
     pub(in crate::scenario::steps) async fn completed(
         &mut self,
         set: &ManifestSet,
     ) -> Step<Completed> {
         let target = self.target().await?;
-        let (nodes, classes) =
-            (target.list("Node", None).await?, target.list("StorageClass", None).await?);
+        let nodes = target.list("Node", None).await?;
+        let classes = target.list("StorageClass", None).await?;
         let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
+
         let completed =
             complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
         self.assumed.extend(changes::stand_ins(set, &completed.set));
         Ok(completed)
     }
 
+    /// Returns the set as changed by the case's mutant, if that changes objects.
     fn mutate(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
         let Some(mutant) = self.case.mutant else { return Ok(set) };
         let change: &dyn Fn(&mut ManifestSet) -> bool = match &mutant.change {
@@ -240,6 +267,7 @@ impl Stage {
             Change::Computed(change) => change,
             Change::Instead(_) | Change::File { .. } | Change::Runbook { .. } => return Ok(set),
         };
+
         let mut changed = set.as_ref().clone();
         if change(&mut changed) {
             self.mutated = true;
@@ -252,31 +280,31 @@ impl Stage {
         &self.case.subject.options.trust
     }
 
-    /// A file of the tree that the document names, as the mutant left it.
+    /// Reads a file of the tree that the document names. Returns its path, and its text after the
+    /// mutant's change.
     pub(crate) async fn tree_file(&mut self, name: &str) -> Step<(PathBuf, String)> {
-        let tree = self.copy.as_ref().map_or(&self.case.subject.system.tree, |(tree, _)| tree);
+        let tree = match &self.copy {
+            Some(copy) => &copy.path,
+            None => &self.case.subject.system.tree,
+        };
         let path = file_near(tree, name);
-        if (name.starts_with('/') || name.contains("..")) && !self.trust().admits_path(&path) {
+        let may_leave_tree = name.starts_with('/') || name.contains("..");
+        if may_leave_tree && !self.trust().admits_path(&path) {
             return Err(Failure::skipped(self.trust().refuse_path(&path)));
         }
-        let text = tokio::fs::read_to_string(&path).await.map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
-                Failure::absent(format!("the manifests have no file {name}"))
-            }
-            _ => Failure::violated(format!(
-                "the document names {name}, and {} cannot be read: {error}",
-                path.display()
-            ))
-            .titled("a file that the document names cannot be read")
-            .titled(&format!("the document names {name}, which cannot be read")),
-        })?;
+
+        let text = tokio::fs::read_to_string(&path)
+            .await
+            .map_err(|error| unreadable_file(name, &path, &error))?;
         self.evidence().redactor().learn_from_output(text.as_bytes());
-        // A copy is changed already.
-        let text = if self.copy.is_some() { text } else { self.as_mutated(name, text) };
+
+        // The files of a copy have the mutant's change already.
+        let text = if self.copy.is_some() { text } else { self.mutate_file(name, text) };
         Ok((path, text))
     }
 
-    fn as_mutated(&mut self, name: &str, text: String) -> String {
+    /// Returns the text of a file as changed by the case's mutant, if that changes this file.
+    fn mutate_file(&mut self, name: &str, text: String) -> String {
         if let Some(mutant) = self.case.mutant
             && let Change::File { name: changed, from, to } = mutant.change
             && changed == name
@@ -288,60 +316,86 @@ impl Stage {
         text
     }
 
-    /// From now on files of the tree are those of a copy, which a runbook may change.
+    /// Copies the tree to a temporary folder, which a runbook may change. Later steps read the
+    /// files of that copy.
     pub(in crate::scenario::steps) fn copy_the_tree(&mut self) -> Step {
-        let broken = |error: std::io::Error| {
-            Failure::broken(format!("the manifests cannot be copied: {error}"))
-        };
+        let broken =
+            |error: io::Error| Failure::broken(format!("the manifests cannot be copied: {error}"));
         let tree = home(&self.case.subject.system.tree).canonicalize().map_err(broken)?;
         let folder = tempfile::tempdir().map_err(broken)?;
-        // Its commands call it `k8s/<system>`.
+
+        // The runbook's commands refer to the tree as `k8s/<system>`.
         let root = tree.ancestors().nth(2).unwrap_or(&tree);
         let copied = folder.path().join(tree.strip_prefix(root).unwrap_or(&tree));
-        copy(&tree, &copied).map_err(broken)?;
+        copy_folder(&tree, &copied).map_err(broken)?;
         if self.trust().is_inside(&tree) {
             self.trust().admit_copy(&copied);
         }
+
         if let Some(mutant) = self.case.mutant
             && let Change::File { name, .. } = mutant.change
         {
             let file = copied.join(name);
             let text = fs::read_to_string(&file).map_err(broken)?;
-            fs::write(&file, self.as_mutated(name, text)).map_err(broken)?;
+            fs::write(&file, self.mutate_file(name, text)).map_err(broken)?;
         }
-        self.copy = Some((copied, folder));
+
+        self.copy = Some(TreeCopy { path: copied, _folder: folder });
         Ok(())
     }
 
-    /// The place in the user's tree, if this one is in its copy.
+    /// Maps a location in the copy back to the user's tree. Other locations are returned unchanged.
     pub(crate) fn original_place(&self, place: Place) -> Place {
-        let Some(rest) =
-            self.copy.as_ref().and_then(|(copied, _)| place.file.strip_prefix(copied).ok())
-        else {
-            return place;
-        };
-        Place { file: Arc::new(home(&self.case.subject.system.tree).join(rest)), ..place }
+        let Some(copy) = &self.copy else { return place };
+        let Ok(relative) = place.file.strip_prefix(&copy.path) else { return place };
+        let file = home(&self.case.subject.system.tree).join(relative);
+        Place { file: Arc::new(file), ..place }
     }
 
-    /// The set of a folder of the tree, as its files are now.
+    /// Renders a folder of the tree, as its files are now.
     pub(in crate::scenario::steps) async fn set_of(&self, folder: &Path) -> Step<Arc<ManifestSet>> {
-        if let Some((copied, _)) = &self.copy {
+        if let Some(copy) = &self.copy {
             let set = ManifestSet::load_with(folder, &self.case.subject.options)
                 .await
                 .map_err(|error| Failure::from(&error))?;
-            // The copy is deleted before the report is read.
-            return Ok(Arc::new(set.told_below(copied, &home(&self.case.subject.system.tree))));
+            // Locations must name the user's tree: the copy is deleted before the report is read.
+            let original = home(&self.case.subject.system.tree);
+            return Ok(Arc::new(set.told_below(&copy.path, &original)));
         }
         self.case.subject.render(folder).await.map_err(|error| Failure::from(error.as_ref()))
     }
 }
 
-fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
+/// Returns the system's own manifests, rendered without any variant.
+async fn own_manifests(subject: &Subject) -> Step<Arc<ManifestSet>> {
+    subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))
+}
+
+/// Returns the failure for a file that the document names and that cannot be read.
+fn unreadable_file(name: &str, path: &Path, error: &io::Error) -> Failure {
+    if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
+        return Failure::absent(format!("the manifests have no file {name}"));
+    }
+
+    let message =
+        format!("the document names {name}, and {} cannot be read: {error}", path.display());
+    // The first title remains if the second one is not a valid title.
+    Failure::violated(message)
+        .titled("a file that the document names cannot be read")
+        .titled(&format!("the document names {name}, which cannot be read"))
+}
+
+fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if from.is_dir() { copy(&from, &to)? } else { fs::copy(&from, &to).map(drop)? }
+        let source = entry.path();
+        let destination = to.join(entry.file_name());
+        if source.is_dir() {
+            copy_folder(&source, &destination)?;
+        } else {
+            fs::copy(&source, &destination)?;
+        }
     }
     Ok(())
 }

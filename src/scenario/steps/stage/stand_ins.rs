@@ -1,16 +1,22 @@
-//! Gives the manifests of a system stand-ins for what is outside their files, and remembers what
-//! the files said.
+//! Completes the manifests of a system with stand-ins, and remembers what the files said.
+//!
+//! Manifests often rely on things outside their files, such as a Secret or a node label. The run
+//! creates the missing objects and changes others to fit the cluster. [`Stage::written`] undoes
+//! both, for checks of the user's own text.
 
 use crate::{
     manifest::{
         Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete,
         is_built_in, left_alone,
     },
-    scenario::steps::{
-        Step,
-        stage::{Stage, apply::classes},
+    scenario::{
+        case::{Case, Subject},
+        steps::{
+            Step,
+            stage::{Stage, apply::classes},
+        },
     },
-    targets::{Capability, Manner},
+    targets::{Capability, Manner, Target},
 };
 use serde_json::{Value, json};
 use std::{
@@ -31,34 +37,74 @@ pub(super) struct StandIns {
     originals: BTreeMap<ObjectKey, Object>,
     /// Objects that checks can read and that are not applied.
     unapplied: BTreeSet<ObjectKey>,
+    /// The nodes of the cluster.
     nodes: Vec<Value>,
+    /// The storage classes of the cluster.
     classes: Vec<Value>,
 }
 
 impl StandIns {
+    /// Adds stand-ins to the objects, and changes them to fit the cluster.
     fn complete(&self, objects: Vec<Object>) -> Completed {
-        // A missing class is made when the set is applied, because a scenario may be about its
-        // absence.
-        let named = classes(&objects)
-            .map(|name| json!({ "metadata": { "name": name } }))
-            .filter(|_| !self.classes.is_empty());
-        let classes: Vec<Value> = self.classes.iter().cloned().chain(named).collect();
+        // A missing class is created only when the set is applied, because a scenario may be about
+        // its absence. Here it counts as present.
+        let mut storage_classes = self.classes.clone();
+        if !self.classes.is_empty() {
+            let named = classes(&objects).map(|name| json!({ "metadata": { "name": name } }));
+            storage_classes.extend(named);
+        }
+
         // Volumes behave as the cluster's own: a guess at a cloud's disks must not decide a
         // guarantee.
-        let surroundings = Surroundings { nodes: &self.nodes, classes: &classes, has_disks: false };
+        let surroundings =
+            Surroundings { nodes: &self.nodes, classes: &storage_classes, has_disks: false };
         complete(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
     }
 
-    /// Objects that a runbook applies over the `written` set, with the same changes as that set
-    /// got.
+    /// Returns the objects that a runbook applies on top of the `written` set, with the same
+    /// changes that this set got.
     pub(super) fn fit(&self, written: &[Object], objects: &[Object]) -> Vec<Object> {
-        let mut all = by_key(written.iter().chain(objects).cloned());
-        all.retain(|key, _| !self.unapplied.contains(key));
-        let mut completed = by_key(self.complete(all.into_values().collect()).set.objects);
-        let applied = objects.iter().filter(|object| !self.unapplied.contains(&object.key()));
-        applied
+        let mut merged = by_key(written.iter().chain(objects).cloned());
+        merged.retain(|key, _| !self.unapplied.contains(key));
+        let completed = self.complete(merged.into_values().collect());
+        let mut completed = by_key(completed.set.objects);
+
+        objects
+            .iter()
+            .filter(|object| !self.unapplied.contains(&object.key()))
             .map(|object| completed.remove(&object.key()).unwrap_or_else(|| object.clone()))
             .collect()
+    }
+
+    /// Builds the scenario's set: the `completed` form of each written object, followed by the new
+    /// stand-ins. Remembers how that set differs from `written`.
+    fn merge(
+        &mut self,
+        written: &ManifestSet,
+        mut completed: BTreeMap<ObjectKey, Object>,
+        case: &Case,
+    ) -> ManifestSet {
+        let mut objects = Vec::new();
+        for object in &written.objects {
+            let key = object.key();
+            let is_custom = !is_built_in(object.api_version());
+            let stays_unchanged = is_custom || self.unapplied.contains(&key);
+            let fitted =
+                if stays_unchanged { Some(object.clone()) } else { completed.remove(&key) };
+
+            if fitted.as_ref().is_none_or(|fitted| fitted.json != object.json) {
+                self.originals.insert(key.clone(), object.clone());
+            }
+            // No built-in guarantee needs a custom resource on the target. A team's scenario may.
+            if fitted.is_none() || (is_custom && case.is_built_in()) {
+                self.unapplied.insert(key);
+            }
+            objects.extend(fitted);
+        }
+
+        self.made = completed.keys().cloned().collect();
+        objects.extend(completed.into_values());
+        ManifestSet { objects, remarks: written.remarks.clone() }
     }
 }
 
@@ -66,103 +112,120 @@ fn by_key(objects: impl IntoIterator<Item = Object>) -> BTreeMap<ObjectKey, Obje
     objects.into_iter().map(|object| (object.key(), object)).collect()
 }
 
+/// Returns placeholders for the objects that are in no file and must not get a stand-in.
+async fn placeholders(
+    target: &dyn Target,
+    written: &ManifestSet,
+    related: &[Object],
+) -> BTreeMap<ObjectKey, Object> {
+    // `apply` creates missing namespaces.
+    let mut objects: Vec<Object> =
+        related.iter().map(|object| placeholder("Namespace", object.namespace())).collect();
+
+    // An existing cluster has its own priority classes, and the run may not add any.
+    if target.capability(Capability::StorageClasses).await.is_err() {
+        for workload in written.workloads() {
+            let pointer = format!("{}/priorityClassName", workload.pod_spec());
+            if let Some(name) = workload.object.str_at(&pointer) {
+                objects.push(placeholder("PriorityClass", name));
+            }
+        }
+    }
+
+    objects.retain(|object| written.get(&object.key()).is_none());
+    by_key(objects)
+}
+
+fn placeholder(kind: &str, name: &str) -> Object {
+    Object::made(json!({ "kind": kind, "metadata": { "name": name } }), Place::default())
+}
+
+/// Adds the remarks that the subject does not have yet. Locations are not compared, because each
+/// variant needs the same stand-in at other lines.
+fn add_new_remarks(subject: &Subject, remarks: Vec<String>) {
+    let known = subject.remarks();
+    for remark in remarks {
+        if known.iter().all(|known| before_location(known) != before_location(&remark)) {
+            subject.remark(remark);
+        }
+    }
+}
+
+/// Returns a remark up to its location, which stands in brackets.
+fn before_location(remark: &str) -> &str {
+    remark.split_once(" (").map_or(remark, |(text, _)| text)
+}
+
 impl Stage {
-    /// The whole set with its stand-ins. Unrelated objects stay in it for checks to read, and
-    /// `apply` leaves them out.
+    /// Returns the whole set with its stand-ins. Unrelated objects stay in it for checks to read,
+    /// and `apply` leaves them out.
     pub(super) async fn with_stand_ins(
         &mut self,
         written: &Arc<ManifestSet>,
     ) -> Step<Arc<ManifestSet>> {
         self.keep_set(Arc::clone(written));
         let target = self.target().await?;
-        let (nodes, classes) =
-            (target.list("Node", None).await?, target.list("StorageClass", None).await?);
-        let mut stand_ins =
-            StandIns { unapplied: self.unrelated(written)?, nodes, classes, ..StandIns::default() };
-        stand_ins.unapplied.extend(self.case.not_started(written));
+        let nodes = target.list("Node", None).await?;
+        let classes = target.list("StorageClass", None).await?;
+
+        let mut unapplied = self.unrelated(written)?;
+        unapplied.extend(self.case.not_started(written));
         self.remark_on_not_started(written);
-        let related: Vec<Object> = written
-            .objects
-            .iter()
-            .filter(|object| !stand_ins.unapplied.contains(&object.key()))
-            .cloned()
-            .collect();
+        let mut objects = written.objects.clone();
+        objects.retain(|object| !unapplied.contains(&object.key()));
+        let mut stand_ins = StandIns { unapplied, nodes, classes, ..StandIns::default() };
+
+        // These objects are passed to `complete` only so that it creates no stand-ins for them.
         let mut existing = self.created_by_earlier_steps(written).await?;
-        // `apply` makes missing namespaces. An existing cluster has its own priority classes, and
-        // the run may not add any.
-        let mut named: BTreeSet<(&str, &str)> =
-            related.iter().map(|object| ("Namespace", object.namespace())).collect();
-        if target.capability(Capability::StorageClasses).await.is_err() {
-            let classes = written.workloads().filter_map(|workload| {
-                workload.object.str_at(&format!("{}/priorityClassName", workload.pod_spec()))
-            });
-            named.extend(classes.map(|name| ("PriorityClass", name)));
-        }
-        let named = named.into_iter().map(|(kind, name)| {
-            Object::made(json!({ "kind": kind, "metadata": { "name": name } }), Place::default())
-        });
-        existing.extend(by_key(named).into_iter().filter(|(key, _)| written.get(key).is_none()));
-        let completed =
-            stand_ins.complete(related.into_iter().chain(existing.values().cloned()).collect());
-        // Variants need the same stand-in at other lines, which a remark has in brackets.
-        let known = self.case.subject.remarks();
-        let is_new = |remark: &String| {
-            known.iter().all(|known| known.split(" (").next() != remark.split(" (").next())
-        };
-        completed
-            .remarks
-            .into_iter()
-            .filter(is_new)
-            .for_each(|remark| self.case.subject.remark(remark));
+        existing.extend(placeholders(target.as_ref(), written, &objects).await);
+        objects.extend(existing.values().cloned());
+
+        let completed = stand_ins.complete(objects);
+        add_new_remarks(&self.case.subject, completed.remarks);
         let mut completed = by_key(completed.set.objects);
         completed.retain(|key, _| !existing.contains_key(key));
-        let mut set = ManifestSet { objects: Vec::new(), remarks: written.remarks.clone() };
-        for object in &written.objects {
-            let key = object.key();
-            let is_custom = !is_built_in(object.api_version());
-            let is_left_alone = is_custom || stand_ins.unapplied.contains(&key);
-            let fitted = if is_left_alone { Some(object.clone()) } else { completed.remove(&key) };
-            if fitted.as_ref().is_none_or(|fitted| fitted.json != object.json) {
-                stand_ins.originals.insert(key.clone(), object.clone());
-            }
-            // No built-in guarantee needs a custom resource on the target. A team's scenario may.
-            if fitted.is_none() || (is_custom && self.case.is_built_in()) {
-                stand_ins.unapplied.insert(key);
-            }
-            set.objects.extend(fitted);
-        }
-        stand_ins.made = completed.keys().cloned().collect();
-        set.objects.extend(completed.into_values());
+
+        let set = stand_ins.merge(written, completed, &self.case);
         self.stand_ins = stand_ins;
         Ok(Arc::new(set))
     }
 
-    /// A user's own features may rely on any object, so only built-in documents have unrelated
-    /// ones.
+    /// Returns the objects that the guarantees of a built-in document do not need. For a user's own
+    /// features there are none, because those may rely on any object.
     fn unrelated(&self, written: &ManifestSet) -> Step<BTreeSet<ObjectKey>> {
         let Some(system) = self.case.built_in() else { return Ok(BTreeSet::new()) };
-        let (set, roles) = (self.set()?, self.roles()?);
-        Ok(written.unrelated(&roles, &(system.related)(&set, &roles)))
+        let set = self.set()?;
+        let roles = self.roles()?;
+        let related = (system.related)(&set, &roles);
+        Ok(written.unrelated(&roles, &related))
     }
 
-    /// What no file holds and the cluster has, such as a Secret that a runbook created.
+    /// Returns the needed objects that are in no file but exist in the cluster, such as a Secret
+    /// that a runbook created.
     async fn created_by_earlier_steps(
         &mut self,
         written: &ManifestSet,
     ) -> Step<BTreeMap<ObjectKey, Object>> {
-        let (target, mut existing) = (self.target().await?, BTreeMap::new());
-        // A shared deployment has only the stand-ins of another scenario.
-        if self.case.manner() != Manner::Looks {
-            for key in
-                written.missing_for(written.workloads().map(|workload| workload.object.key()))
+        let target = self.target().await?;
+        let mut existing = BTreeMap::new();
+        // In a shared deployment, such objects are only the stand-ins of another scenario.
+        if self.case.manner() == Manner::Looks {
+            return Ok(existing);
+        }
+
+        let missing =
+            written.missing_for(written.workloads().map(|workload| workload.object.key()));
+        for key in missing {
+            if !self.is_stand_in(&key)
+                && let Some(live) = target.get(&key).await?
             {
-                if !self.is_stand_in(&key)
-                    && let Some(live) = target.get(&key).await?
-                {
-                    let metadata = json!({ "name": key.name, "namespace": key.namespace });
-                    let object = json!({ "apiVersion": "v1", "kind": key.kind, "metadata": metadata, "data": live["data"] });
-                    existing.insert(key, Object::made(object, Place::default()));
-                }
+                let object = json!({
+                    "apiVersion": "v1",
+                    "kind": key.kind,
+                    "metadata": { "name": key.name, "namespace": key.namespace },
+                    "data": live["data"],
+                });
+                existing.insert(key, Object::made(object, Place::default()));
             }
         }
         Ok(existing)
@@ -173,29 +236,39 @@ impl Stage {
         let unrelated = self.unrelated(written)?;
         let kinds =
             unrelated.iter().map(|key| key.kind.as_str()).filter(|kind| !MONITORING.contains(kind));
-        left_alone(kinds).into_iter().for_each(|remark| self.case.subject.remark(remark));
+        if let Some(remark) = left_alone(kinds) {
+            self.case.subject.remark(remark);
+        }
         Ok(())
     }
 
-    /// The remarks of a target, with one line in place of those about unrelated objects that were
-    /// applied for a user's own features.
+    /// Returns the target's remarks, with one summary in place of those about unrelated objects
+    /// that were applied for a user's own features.
     pub(super) fn condensed(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
         // Only a team's scenario applies unrelated objects, because its steps may need any.
-        let Some(set) = self.set.as_ref().filter(|_| !self.is_complete && !self.case.is_built_in())
-        else {
+        if self.is_complete || self.case.is_built_in() {
             return remarks;
-        };
+        }
+        let Some(set) = &self.set else { return remarks };
+
         let workloads: Vec<ObjectKey> =
             set.workloads().map(|workload| workload.object.key()).collect();
-        let mut unrelated = set.unrelated(&Roles::of(set), &workloads);
-        unrelated.retain(|key| !set.get(key).is_some_and(Object::is_custom_workload));
-        unrelated.retain(|key| {
+        let unrelated = set.unrelated(&Roles::of(set), &workloads);
+
+        let mut summarised_kinds = Vec::new();
+        for key in &unrelated {
+            let is_custom_workload = set.get(key).is_some_and(Object::is_custom_workload);
+            if is_custom_workload || MONITORING.contains(&key.kind.as_str()) {
+                continue;
+            }
             let prefix = format!("{key} at ");
-            !MONITORING.contains(&key.kind.as_str())
-                && remarks.extract_if(.., |remark| remark.starts_with(&prefix)).count() > 0
-        });
-        remarks.extend(left_alone(unrelated.iter().map(|key| key.kind.as_str())));
+            if remarks.iter().any(|remark| remark.starts_with(&prefix)) {
+                remarks.retain(|remark| !remark.starts_with(&prefix));
+                summarised_kinds.push(key.kind.as_str());
+            }
+        }
+        remarks.extend(left_alone(summarised_kinds.into_iter()));
         remarks
     }
 
@@ -209,16 +282,19 @@ impl Stage {
         !self.stand_ins.unapplied.contains(key)
     }
 
-    /// The set without stand-ins, for checks of what the user wrote.
+    /// Returns the set without stand-ins, for checks of what the user wrote.
     pub(crate) fn written(&self) -> Step<Arc<ManifestSet>> {
-        let (mut set, StandIns { made, originals, .. }) = (self.set()?, &self.stand_ins);
-        if !made.is_empty() || !originals.is_empty() {
-            let objects = &mut Arc::make_mut(&mut set).objects;
-            objects.retain(|object| {
-                !made.contains(&object.key()) && !originals.contains_key(&object.key())
-            });
-            objects.extend(originals.values().cloned());
+        let mut set = self.set()?;
+        let StandIns { made, originals, .. } = &self.stand_ins;
+        if made.is_empty() && originals.is_empty() {
+            return Ok(set);
         }
+
+        let objects = &mut Arc::make_mut(&mut set).objects;
+        objects.retain(|object| {
+            !made.contains(&object.key()) && !originals.contains_key(&object.key())
+        });
+        objects.extend(originals.values().cloned());
         Ok(set)
     }
 }

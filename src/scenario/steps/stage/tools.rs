@@ -1,5 +1,7 @@
-//! Finds the commands of a container for which a stand-in runs a tool of this machine, where the
-//! image has another one or none.
+//! Finds the commands of a container that may behave differently on a stand-in than in the image.
+//!
+//! A stand-in runs the container's scripts with the tools of this machine. The real image, which is
+//! based on Debian or on Alpine's BusyBox, may have other versions of those tools, or none.
 
 use crate::{
     base::{
@@ -15,8 +17,8 @@ use crate::{
     targets::image::shell::{self, is_on_machine},
 };
 
-/// Tools that do the same in GNU and BusyBox, each with the letters of the options for which that
-/// holds.
+/// Tools that behave the same in GNU and BusyBox, as `TOOL:LETTERS`. The letters are the options
+/// for which that holds.
 const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv \
                         cut:cdf date:u dirname: expr: false: grep:ABCEFceimnoqsvwx head:cn \
                         hostname:fis id:gnu ln:fns ls:Aal md5sum: mkdir:mp mktemp:d mv:f \
@@ -34,57 +36,53 @@ const IN_DEBIAN: &str = "[ apt apt-get bash chroot cmp comm dash dd df diff du e
 /// Scripts often call these, and the official images on Debian do not have them.
 const NOT_IN_DEBIAN: &str = "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping \
                              pkill ps python python3 ss sudo sysctl wget";
+/// Scripts often call these, and the official images on Alpine do not have them.
 const NOT_IN_ALPINE: &str = "bash curl dig envsubst jq kubectl perl python python3 sudo";
 /// These install a tool, or ask whether there is one.
 const FINDS_TOOLS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "which"];
 
-/// The record for a container that runs on a stand-in; `None` if its commands do the same as in the
-/// image.
+/// Returns the assumption for a container that runs on a stand-in. `None` if its commands behave as
+/// they do in the image. `is_of_server` says whether its pod runs a Redis or a Sentinel.
 pub(super) fn record(
     set: &ManifestSet,
     container: &Container<'_>,
     is_of_server: bool,
 ) -> Option<Assumption> {
     let image = container.image();
-    let written = text(container.json, "/image");
-    let is_shell = shell::is_busybox(&image);
-    if !image.is_official() && !is_shell {
+    let image_name = text(container.json, "/image");
+    let is_busybox = shell::is_busybox(&image);
+    if !image.is_official() && !is_busybox {
         return None;
     }
+
     let index = Index::of(set);
     if let Some(tool) = missing_at_start(&index, container, is_of_server) {
         let text = format!(
-            "{written} has no {tool}, and its stand-in has; do without it, or run with access to \
-             the registry"
+            "{image_name} has no {tool}, and its stand-in has; do without it, or run with access \
+             to the registry"
         );
-        return Some(Assumption::new(Kind::StandIn, Effect::Decides, written, text));
+        return Some(Assumption::new(Kind::StandIn, Effect::Decides, image_name, text));
     }
-    let replaced = shell::replaced_tools(&index, container);
-    let needs_busybox = is_shell || image.is_alpine();
-    let mut tools = Vec::new();
-    for command in Script::all_commands(&index, container) {
-        let differs = if needs_busybox {
-            differs_from_alpine(&command, |tool| {
-                shell::applets().contains_key(tool) && !replaced.contains(&tool)
-            })
-        } else {
-            !is_in_debian(command.program()) && is_on_machine(command.program())
-        };
-        if differs {
-            push_new(&mut tools, format!("`{}`", command.program()));
-        }
+
+    let needs_busybox = is_busybox || image.is_alpine();
+    let mut commands = Script::all_commands(&index, container);
+    if needs_busybox {
+        let replaced = shell::replaced_tools(&index, container);
+        let is_applet =
+            |tool: &str| shell::applets().contains_key(tool) && !replaced.contains(&tool);
+        commands.retain(|command| differs_from_alpine(command, is_applet));
+    } else {
+        commands.retain(differs_from_debian);
     }
-    if tools.is_empty() {
+    if commands.is_empty() {
         return None;
     }
-    let tools = tools.join(", ");
-    let install = if needs_busybox && shell::applets().is_empty() {
-        "install busybox-static, or "
-    } else {
-        ""
-    };
+
+    let tools = list_programs(&commands);
+    let lacks_busybox = needs_busybox && shell::applets().is_empty();
+    let install = if lacks_busybox { "install busybox-static, or " } else { "" };
     let text = format!(
-        "{written} may lack {tools} of this machine, or behave differently; {install}run with \
+        "{image_name} may lack {tools} of this machine, or behave differently; {install}run with \
          access to the registry"
     );
     let record =
@@ -92,29 +90,53 @@ pub(super) fn record(
     Some(if is_of_server { record } else { record.in_application() })
 }
 
-/// A tool of this machine without which the container may not start, and which an official image
-/// does not have.
+/// Lists the programs of these commands for a message, each only once.
+fn list_programs(commands: &[Command]) -> String {
+    let mut programs = Vec::new();
+    for command in commands {
+        push_new(&mut programs, format!("`{}`", command.program()));
+    }
+    programs.join(", ")
+}
+
+/// Returns a tool that the container's start script calls, and that this machine has but the
+/// official image lacks. In production the container may not start.
 fn missing_at_start(
     set: &Index<'_>,
     container: &Container<'_>,
     is_of_server: bool,
 ) -> Option<String> {
     let image = container.image();
-    let mut commands = Script::up_to(set, container).pop().filter(|_| image.is_official())?.start;
+    if !image.is_official() {
+        return None;
+    }
+
+    let mut commands = Script::up_to(set, container).pop()?.start;
     // The script of an application may have nothing to do with the guarantee.
     if !is_of_server {
         commands.truncate(1);
     }
+
     let missing = if image.is_alpine() { NOT_IN_ALPINE } else { NOT_IN_DEBIAN };
-    let unprepared =
-        commands.iter().map(Command::program).take_while(|tool| !FINDS_TOOLS.contains(tool));
-    // Scripts go on if they cannot tune the kernel.
-    let mut needed = unprepared.filter(|tool| *tool != "sysctl");
-    needed
-        .find(|tool| missing.split(' ').any(|name| name == *tool) && is_on_machine(tool))
-        .map(str::to_owned)
+    for tool in commands.iter().map(Command::program) {
+        // From here on, the script may have installed its tools or checked for them.
+        if FINDS_TOOLS.contains(&tool) {
+            return None;
+        }
+        // Scripts go on if they cannot tune the kernel.
+        if tool != "sysctl" && is_listed(tool, missing) && is_on_machine(tool) {
+            return Some(tool.to_owned());
+        }
+    }
+    None
 }
 
+fn differs_from_debian(command: &Command) -> bool {
+    !is_in_debian(command.program()) && is_on_machine(command.program())
+}
+
+/// Whether a command may behave differently on the stand-in than on Alpine. `is_applet` says
+/// whether the stand-in takes a tool from BusyBox, as Alpine does.
 fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> bool {
     match command.program() {
         // The stand-in has a `grep` of its own, which calls that of this machine.
@@ -122,21 +144,27 @@ fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> b
         tool if is_applet(tool) || mentions_redis(tool) => false,
         tool if ONLY_IN_ASH.contains(&tool) => !is_applet("sh"),
         tool => {
-            (is_on_machine(tool) || shell::applets().contains_key(tool)) && !is_portable(command)
+            let exists = is_on_machine(tool) || shell::applets().contains_key(tool);
+            exists && !is_portable(command)
         }
     }
 }
 
 fn is_in_debian(tool: &str) -> bool {
-    mentions_redis(tool)
-        || portable_options(tool).is_some()
-        || IN_DEBIAN.split(' ').any(|name| name == tool)
+    mentions_redis(tool) || portable_options(tool).is_some() || is_listed(tool, IN_DEBIAN)
 }
 
+/// Whether a list that is separated by spaces has this tool.
+fn is_listed(tool: &str, list: &str) -> bool {
+    list.split(' ').any(|name| name == tool)
+}
+
+/// Returns the letters of a tool's portable options. `None` if the tool is not in [`PORTABLE`].
 fn portable_options(tool: &str) -> Option<&'static str> {
     PORTABLE.split(' ').find_map(|row| row.strip_prefix(tool)?.strip_prefix(':'))
 }
 
+/// Whether a command, with its arguments, behaves the same in GNU and BusyBox.
 fn is_portable(command: &Command) -> bool {
     let mut arguments = command.arguments().iter();
     match command.program() {
@@ -149,26 +177,23 @@ fn is_portable(command: &Command) -> bool {
             let Some(letters) = portable_options(tool) else { return false };
             arguments
                 .filter_map(|word| word.strip_prefix('-'))
-                .all(|option| has_only(option, letters))
+                .all(|option| has_only_letters(option, letters))
         }
     }
 }
 
-/// A value that only the container knows is shown as the `$(…)` that makes it, whose backslashes
-/// are not in the value.
+/// Whether an argument has a backslash outside of `$(…)`. A value that only the container knows
+/// appears as the `$(…)` that computes it, and the backslashes in there are not part of the value.
 fn has_escape(word: &str) -> bool {
     let Some((before, rest)) = word.split_once("$(") else { return word.contains('\\') };
     before.contains('\\') || rest.rsplit_once(')').is_some_and(|(_, after)| after.contains('\\'))
 }
 
 /// Whether an option, without its first dash, has only these letters before its value.
-fn has_only(option: &str, letters: &str) -> bool {
+fn has_only_letters(option: &str, letters: &str) -> bool {
     let is_long = option.len() > 1 && option.starts_with('-');
-    !is_long
-        && option
-            .chars()
-            .take_while(char::is_ascii_alphabetic)
-            .all(|letter| letters.contains(letter))
+    let mut flags = option.chars().take_while(char::is_ascii_alphabetic);
+    !is_long && flags.all(|flag| letters.contains(flag))
 }
 
 #[cfg(test)]

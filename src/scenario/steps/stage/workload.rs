@@ -1,5 +1,4 @@
-//! The live Redis of a scenario: its pods, its container, whether it is ready, and what stands in
-//! its way.
+//! Selects the Redis that a scenario tests, and finds its workload, its pods and its container.
 
 use crate::{
     manifest::{
@@ -18,97 +17,112 @@ use crate::{
 use serde_json::Value;
 use std::time::Duration;
 
-/// Redis as its manifests have it.
+/// Kubernetes' default for `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_SECONDS: u64 = 30;
+
+/// The Redis that a scenario tests, as the manifests define it.
 #[derive(Clone, Debug)]
 pub(crate) struct Redis {
-    /// Its role, as it was found.
+    /// Its configuration, data and Services, as read from the manifests.
     pub(crate) role: roles::Redis,
     /// The Deployment, StatefulSet or Pod.
     pub(crate) workload: ObjectKey,
     /// The container's name.
     pub(crate) container: String,
-    /// The pointer to the pod template; empty for a Pod.
+    /// The JSON pointer to the pod template; empty for a Pod.
     pub(in crate::scenario::steps) template: String,
-    /// It is a service of a Docker Compose file.
+    /// Whether it is a service of a Docker Compose file.
     pub(in crate::scenario::steps) of_compose: bool,
-    /// In Docker its data is in the container itself.
+    /// Whether Docker would keep its data in the container itself, without a volume.
     pub(in crate::scenario::steps) data_in_container: bool,
 }
 
-/// The Redis of a scenario that names none. Steps reach only its peers.
+/// Returns the Redis for a scenario that names none. Steps reach only its peers.
 fn first_master(roles: &Roles) -> &roles::Redis {
     roles.redis.iter().find(|redis| !redis.replicates).unwrap_or(&roles.redis[0])
 }
 
-/// Whether the Redis of a set are one master with its replicas, or the nodes of one cluster.
+/// Whether all Redis containers of a set are one master with its replicas, or the nodes of one
+/// cluster.
 fn is_one_deployment(roles: &Roles) -> bool {
-    let masters =
+    let standalone_masters =
         roles.redis.iter().filter(|redis| !redis.replicates && !redis.is_cluster()).count();
-    let parts =
+    let clusters = usize::from(roles.redis.iter().any(roles::Redis::is_cluster));
+    let reachable =
         peers(roles, first_master(roles)).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
-    parts == roles.redis.len()
-        && masters + usize::from(roles.redis.iter().any(roles::Redis::is_cluster)) <= 1
+    reachable == roles.redis.len() && standalone_masters + clusters <= 1
+}
+
+/// Returns the Redis with this index. Without an index, returns the only Redis, or the first master
+/// of the only deployment.
+fn select_role(roles: &Roles, index: Option<usize>) -> Step<&roles::Redis> {
+    if let Some(index) = index {
+        return roles
+            .redis
+            .get(index)
+            .ok_or_else(|| Failure::broken("the set has fewer Redis than when it was read"));
+    }
+
+    match &roles.redis[..] {
+        [] => Err(Failure::absent("no container runs Redis")),
+        [only] => Ok(only),
+        _ if is_one_deployment(roles) => Ok(first_master(roles)),
+        several => Err(ambiguous_redis(several)),
+    }
+}
+
+/// Skips the scenario, because it is unknown which of several Redis the document means.
+fn ambiguous_redis(candidates: &[roles::Redis]) -> Failure {
+    let names: Vec<String> = candidates
+        .iter()
+        .map(|redis| format!("{} at {}", redis.server.id.workload, redis.server.id.place))
+        .collect();
+    Failure::skipped(format!(
+        "{} containers run Redis, and the scenario speaks of one: {}; choose it with `Given Redis \
+         \"NAME\" runs`",
+        candidates.len(),
+        names.join(", ")
+    ))
 }
 
 impl Redis {
-    /// The only one, or the one of that number.
+    /// Returns the only Redis of the set, or the one with this index.
     ///
     /// # Errors
-    /// Nothing to be tried where there is none, or several.
+    /// Fails if the set has no Redis, or several unrelated ones and no index is given.
     pub(in crate::scenario::steps) fn in_set(
         set: &ManifestSet,
         index: Option<usize>,
     ) -> Step<Self> {
-        Self::among(&Roles::of(set), set, index)
+        Self::from_roles(&Roles::of(set), set, index)
     }
 
-    /// The same, where the roles of the set are known already.
-    fn among(roles: &Roles, set: &ManifestSet, index: Option<usize>) -> Step<Self> {
-        let role = match (index, &roles.redis[..]) {
-            (Some(index), all) => all
-                .get(index)
-                .ok_or_else(|| Failure::broken("the set has fewer Redis than when it was read"))?,
-            (None, [only]) => only,
-            (None, []) => return Err(Failure::absent("no container runs Redis")),
-            (None, _) if is_one_deployment(roles) => first_master(roles),
-            (None, several) => {
-                let names: Vec<String> = several
-                    .iter()
-                    .map(|redis| {
-                        format!("{} at {}", redis.server.id.workload, redis.server.id.place)
-                    })
-                    .collect();
-                // Which of them the document means is not known: none of them was tried.
-                return Err(Failure::skipped(format!(
-                    "{} containers run Redis, and the scenario speaks of one: {}; choose it with \
-                     `Given Redis \"NAME\" runs`",
-                    several.len(),
-                    names.join(", ")
-                )));
-            }
-        };
-        let object = set.get(&role.server.id.workload).ok_or_else(|| {
-            Failure::broken(format!("{} is not in its set", role.server.id.workload))
-        })?;
-        let workload = Workload::of(object).ok_or_else(|| {
-            Failure::broken(format!("{} has no pod template", role.server.id.workload))
-        })?;
+    /// Like [`Self::in_set`], for a set whose roles are known already.
+    fn from_roles(roles: &Roles, set: &ManifestSet, index: Option<usize>) -> Step<Self> {
+        let role = select_role(roles, index)?;
+        let id = &role.server.id;
+        let object = set
+            .get(&id.workload)
+            .ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
+        let workload = Workload::of(object)
+            .ok_or_else(|| Failure::broken(format!("{} has no pod template", id.workload)))?;
+
         Ok(Self {
             role: role.clone(),
-            workload: role.server.id.workload.clone(),
-            container: role.server.id.name.clone(),
+            workload: id.workload.clone(),
+            container: id.name.clone(),
             template: workload.template.to_owned(),
             of_compose: object.is_of_compose(),
             data_in_container: object.has_data_in_container(),
         })
     }
 
-    /// The pointer to its container in the workload.
+    /// Returns the JSON pointer to its container in the workload.
     pub(in crate::scenario::steps) fn container_pointer(&self) -> &str {
         &self.role.server.id.pointer
     }
 
-    /// The claim under its data directory.
+    /// Returns the name of the claim that holds its data directory, if a claim does.
     pub(in crate::scenario::steps) fn claim(&self) -> Option<&str> {
         match &self.role.data.volume {
             Volume::Claim { name, .. } => Some(name),
@@ -118,12 +132,12 @@ impl Redis {
 }
 
 impl Stage {
-    /// The only Redis of the set, or the one of several that a generic case speaks of.
+    /// Returns the only Redis of the set, or the one of several that the case selects.
     pub(crate) fn redis(&self) -> Step<Redis> {
-        Redis::among(self.roles()?.as_ref(), self.set()?.as_ref(), self.case.redis)
+        Redis::from_roles(self.roles()?.as_ref(), self.set()?.as_ref(), self.case.redis)
     }
 
-    /// The object that Redis runs from.
+    /// Returns the workload object of Redis.
     pub(in crate::scenario::steps) fn redis_object(&self) -> Step<Object> {
         let workload = self.redis()?.workload;
         self.set()?
@@ -132,32 +146,32 @@ impl Stage {
             .ok_or_else(|| Failure::broken(format!("{workload} is not in its set")))
     }
 
-    /// The passwords that any container of this one's pod is given: an init container may write the
-    /// configuration.
+    /// Returns the passwords of all containers in this container's pod, because an init container
+    /// may write the configuration.
     pub(in crate::scenario::steps) fn passwords_in_pod(
         &self,
         id: &roles::ContainerId,
     ) -> Step<Vec<roles::Password>> {
         let set = self.set()?;
-        let containers = set
-            .get(&id.workload)
-            .and_then(Workload::of)
-            .into_iter()
-            .flat_map(|workload| workload.containers());
-        Ok(containers
-            .flat_map(|container| {
-                set.passwords_of(&roles::ContainerId { pointer: container.pointer, ..id.clone() })
-            })
-            .collect())
+        let Some(workload) = set.get(&id.workload).and_then(Workload::of) else {
+            return Ok(Vec::new());
+        };
+
+        let mut passwords = Vec::new();
+        for container in workload.containers() {
+            let container_id = roles::ContainerId { pointer: container.pointer, ..id.clone() };
+            passwords.extend(set.passwords_of(&container_id));
+        }
+        Ok(passwords)
     }
 
-    /// The pods of Redis that are not terminating.
+    /// Returns the pods of Redis that are not terminating.
     pub(in crate::scenario::steps) async fn redis_pods(&mut self) -> Step<Vec<Value>> {
         let pods = pods_of(self.target().await?.as_ref(), &self.redis()?.workload).await?;
         Ok(pods.into_iter().filter(|pod| !is_terminating(pod)).collect())
     }
 
-    /// The one pod of Redis that is not ending.
+    /// Returns a pod of Redis that is not terminating, and a ready one if there is any.
     pub(in crate::scenario::steps) async fn redis_pod(&mut self) -> Step<Value> {
         self.redis_pods()
             .await?
@@ -166,22 +180,26 @@ impl Stage {
             .ok_or_else(|| Failure::skipped("there is no pod of Redis"))
     }
 
-    /// The container of that pod in which Redis runs.
+    /// Returns the Redis container of [`Self::redis_pod`].
     pub(in crate::scenario::steps) async fn redis_container(&mut self) -> Step<ContainerRef> {
         Ok(container_in(&self.redis_pod().await?, &self.redis()?.container))
     }
 
-    /// How long the manifests let Redis take from the start of its container until it is ready.
+    /// Returns the timeout for Redis to become ready: the time that its manifests allow, plus the
+    /// default timeout.
     pub(in crate::scenario::steps) fn start_limit(&self) -> Step<Duration> {
-        Ok(Workload::of(&self.redis_object()?).as_ref().map(start_time).unwrap_or_default()
-            + self.default_timeout())
+        let object = self.redis_object()?;
+        let allowed = Workload::of(&object).as_ref().map(start_time).unwrap_or_default();
+        Ok(allowed + self.default_timeout())
     }
 
-    /// The grace period of Redis' pod.
+    /// Returns the termination grace period of Redis' pod.
     pub(crate) fn grace(&self) -> Step<Duration> {
-        let (object, redis) = (self.redis_object()?, self.redis()?);
+        let object = self.redis_object()?;
+        let redis = self.redis()?;
         let pointer = format!("{}/spec/terminationGracePeriodSeconds", redis.template);
-        Ok(Duration::from_secs(object.json.pointer(&pointer).and_then(Value::as_u64).unwrap_or(30)))
+        let seconds = object.json.pointer(&pointer).and_then(Value::as_u64);
+        Ok(Duration::from_secs(seconds.unwrap_or(DEFAULT_GRACE_SECONDS)))
     }
 }
 

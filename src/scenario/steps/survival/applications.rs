@@ -5,7 +5,11 @@ use crate::{
     rules,
     rules::Facts,
     scenario::steps::{Failure, Step, World, caveat, survival::recovered_run, words},
-    survival::{Severity, observation::Reach},
+    survival::{
+        Severity,
+        observation::{Attempt, Reach},
+    },
+    verdicts::finding::Finding,
 };
 use cucumber::{given, then};
 
@@ -28,9 +32,12 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
         let settling = run.await_masters(None).await?;
         world.is_settled(&run, "Redis has no master", settling).await?;
     }
-    let known = run.observation.borrow().connections.len();
+
+    let earlier_attempts = run.observation.borrow().connections.len();
     Box::pin(run.try_connections()).await?;
-    let (observation, plan) = (run.observation.borrow().clone(), &run.plan);
+
+    let observation = run.observation.borrow().clone();
+    let plan = &run.plan;
     let index = Index::of(&plan.set);
     let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
     let (errors, warnings): (Vec<_>, Vec<_>) = rules::of_connections(&facts, Some(&observation))
@@ -39,6 +46,7 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     if let Some(first) = errors.first() {
         return Err(Failure::violated(&first.text).with_findings(errors));
     }
+
     if run.has_faults() || world.fault.has_acted_before(world.step) {
         let reason = "a test client connected with the settings of each application, which does \
                       not show that the application reconnects";
@@ -48,31 +56,40 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     for client in &untried {
         world.not_asked(client.clone(), NOT_TRIED);
     }
-    let attempts = &observation.connections[known..];
-    let open = attempts.iter().find(|attempt| {
-        attempt.result != Reach::External
-            && (attempt.result != Reach::Works || attempt.reason.is_some())
-    });
-    match (warnings.first(), open) {
-        (Some(warning), _) => Err(Failure::skipped(&warning.text)),
-        (None, Some(open)) => Err(Failure::skipped(format!(
-            "{} of {}: {}",
-            open.setting,
-            open.clients[0],
-            open.reason.as_deref().unwrap_or("not tested")
-        ))),
-        (None, None) if attempts.iter().all(|attempt| attempt.result == Reach::External) => {
-            Err(match untried.first() {
-                Some(client) => Failure::skipped(format!("{client} {NOT_TRIED}")),
-                None => Failure::absent("no workload has the address of this Redis"),
-            })
-        }
-        (None, None) => Ok(()),
+
+    check_conclusive(&observation.connections[earlier_attempts..], &warnings, &untried)
+}
+
+/// Skips the scenario if the attempts to connect leave a doubt, or if none of them was about this
+/// Redis. `untried` names the possible clients that could not run.
+fn check_conclusive(attempts: &[Attempt], warnings: &[Finding], untried: &[String]) -> Step {
+    if let Some(warning) = warnings.first() {
+        return Err(Failure::skipped(&warning.text));
+    }
+    if let Some(attempt) = attempts.iter().find(|attempt| is_inconclusive(attempt)) {
+        let reason = attempt.reason.as_deref().unwrap_or("not tested");
+        let client = &attempt.clients[0];
+        return Err(Failure::skipped(format!("{} of {client}: {reason}", attempt.setting)));
+    }
+
+    if attempts.iter().any(|attempt| attempt.result != Reach::External) {
+        return Ok(());
+    }
+    match untried.first() {
+        Some(client) => Err(Failure::skipped(format!("{client} {NOT_TRIED}"))),
+        None => Err(Failure::absent("no workload has the address of this Redis")),
     }
 }
 
-/// The custom resources, such as a Rollout, whose pods name a Service of this Redis or mention
-/// Redis in its namespace.
+fn is_inconclusive(attempt: &Attempt) -> bool {
+    match attempt.result {
+        Reach::External => false,
+        Reach::Works => attempt.reason.is_some(),
+        _ => true,
+    }
+}
+
+/// Returns the custom resources, such as a Rollout, that may be clients of this Redis.
 fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String> {
     set.objects
         .iter()
@@ -81,15 +98,19 @@ fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String
         .collect()
 }
 
+/// Whether the workload's pods name a Service of this Redis, or mention Redis and are in its
+/// namespace.
 fn may_use(workload: &Object, redis: &Server) -> bool {
     let pod = &workload.json["spec"]["template"]["spec"];
+    let is_in_same_namespace = workload.namespace() == redis.id.workload.namespace;
+    if is_in_same_namespace && mentions_redis(&pod.to_string()) {
+        return true;
+    }
+
     let mut texts = Vec::new();
     every_text(pod, &mut texts);
-    let is_likely =
-        workload.namespace() == redis.id.workload.namespace && mentions_redis(&pod.to_string());
-    is_likely
-        || texts
-            .iter()
-            .flat_map(|text| text.split(['/', ':', '@', ',', '=', ' ']))
-            .any(|host| redis.is_behind(host))
+    texts
+        .iter()
+        .flat_map(|text| text.split(['/', ':', '@', ',', '=', ' ']))
+        .any(|host| redis.is_behind(host))
 }

@@ -1,4 +1,7 @@
-//! Applies what a Redis needs and hands the deployment to the engine.
+//! Applies the objects that a Redis needs, and hands the deployment to the survival engine.
+//!
+//! Each event (a fault such as a killed pod) gets a new deployment of the same manifests. The first
+//! event of a Redis deploys alone, so that the others need not wait for a start that must fail.
 
 use crate::{
     base::{
@@ -6,12 +9,17 @@ use crate::{
         wait,
         wait::Poll,
     },
-    manifest::{Object, ObjectKey, Roles, Workload, json::holds},
+    manifest::{
+        ManifestSet, Object, ObjectKey, Roles, Workload, applications::Applications, json::holds,
+    },
     scenario::{
-        case::FirstStart,
+        case::{Case, FirstStart},
         steps::{
             Failure, Step, World,
-            stage::{assumed, invented::invented_config, live::pods_of, obstacles::without_redis},
+            stage::{
+                Stage, assumed, invented::invented_config, live::pods_of, obstacles::without_redis,
+                workload::Redis,
+            },
         },
     },
     survival::{
@@ -30,88 +38,117 @@ use tokio::sync::OwnedMutexGuard;
 const MAX_PODS: u64 = 30;
 /// A refused login shows within this time, also if the pods are ready.
 const HEAD_START: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The state of the first deployment of a Redis, when it is this event's turn to deploy.
+struct DeploymentTurn {
+    first_start: FirstStart,
+    /// `Some` if this event is the first. The other events wait until it is dropped.
+    lock: Option<OwnedMutexGuard<FirstStart>>,
+}
+
+/// Deploys the objects that the scenario's Redis needs. Fails without deploying if the same
+/// manifests did not start for an earlier event.
 pub(super) async fn deploy_needed(world: &mut World) -> Step {
-    let (known, mut lead) = first_start(world).await;
+    let DeploymentTurn { first_start, mut lock } = await_turn(world).await;
     world.stage.take_needed().await?;
     let Some(objects) = objects_to_apply(world).await? else { return Ok(()) };
     if world.stage.case.injected().any(Event::changes_manifests) {
         return world.deploy_old().await;
     }
-    if let (FirstStart::Failed(row, message, places), Some(event)) =
-        (known, world.stage.case.tagged_event())
+
+    if let FirstStart::Failed(row, message, places) = first_start
+        && let Some(event) = world.stage.case.tagged_event()
     {
         world.stage.note(format!(
             "it did not start for the event {}, whose folder has the evidence",
             row.event
         ));
-        world.engine.result =
-            Some(Survival { event, compose: world.empty_result(event, row.fate).compose, ..*row });
+        let compose = world.empty_result(event, row.fate).compose;
+        world.engine.result = Some(Survival { event, compose, ..*row });
         return Err(Failure::violated(message).standing_at(places));
     }
-    let (target, redis) = (world.stage.target().await?, world.stage.redis()?);
+
+    let target = world.stage.target().await?;
+    let redis = world.stage.redis()?;
     let deployed = {
-        let mut deployed = pin!(deploy(world, objects));
-        let wanted = redis.role.server.replicas.unwrap_or(1);
+        let mut deploying = pin!(deploy(world, objects));
+        let replicas = redis.role.server.replicas.unwrap_or(1);
+        let pods_ready = pods_are_ready(target.as_ref(), &redis.workload, replicas);
         tokio::select! {
-            deployed = &mut deployed => deployed,
-            // A start that gets this far and takes longer is not awaited twice.
-            Ok(()) = pods_are_ready(target.as_ref(), &redis.workload, wanted), if lead.is_some() => {
-                lead.take().into_iter().for_each(|mut lead| *lead = FirstStart::Done);
-                deployed.await
+            deployed = &mut deploying => deployed,
+            // Once the pods are ready, the other events may deploy. Otherwise they would wait twice
+            // for a start that gets this far and takes longer.
+            Ok(()) = pods_ready, if lock.is_some() => {
+                if let Some(mut state) = lock.take() {
+                    *state = FirstStart::Done;
+                }
+                deploying.await
             }
         }
     };
-    if let Some(mut lead) = lead {
-        // Each of these changes the result after this step.
-        let is_final = !assumed::can_explain_failed_start(&world.stage)
-            && world.stage.refused.is_empty()
-            && world.stage.limit_hit().await.is_none();
-        *lead = match (&deployed, &world.engine.result) {
-            (Err(failure), Some(row)) if failure.is_violation() && is_final => FirstStart::Failed(
-                Box::new(row.clone()),
-                failure.to_string(),
-                failure.places().to_vec(),
-            ),
-            _ => FirstStart::Done,
-        };
+
+    if let Some(mut state) = lock {
+        *state = first_start_outcome(world, &deployed).await;
     }
     deployed
 }
 
-/// Lets the first event of a Redis start alone. Returns how that went, and the lock if this event
-/// is the first.
-async fn first_start(world: &World) -> (FirstStart, Option<OwnedMutexGuard<FirstStart>>) {
+/// Waits until the first event of this Redis has deployed, unless this event is the first.
+async fn await_turn(world: &World) -> DeploymentTurn {
     let case = &world.stage.case;
-    // The other events deploy other manifests, or on other volumes.
-    if case.mutant.is_some()
-        || case.runs_applications()
-        || case
-            .tagged_event()
-            .is_none_or(|event| event.changes_manifests() || event.is_on_request())
-    {
-        return (FirstStart::Done, None);
+    if !shares_first_start(case) {
+        return DeploymentTurn { first_start: FirstStart::Done, lock: None };
     }
-    let mut turn = pin!(case.subject.first_start(case.redis, case.repetition).lock_owned());
-    // The first event has a limit of its own.
+
+    // This wait has no end, because the first event has a timeout of its own.
+    let mut locking = pin!(case.subject.first_start(case.redis, case.repetition).lock_owned());
     let state = loop {
-        if let Some(state) = wait::at_most(
-            world.stage.default_timeout(),
-            "the deployment of the first event",
-            &mut turn,
-        )
-        .await
-        {
+        let timeout = world.stage.default_timeout();
+        let state = wait::at_most(timeout, "the deployment of the first event", &mut locking).await;
+        if let Some(state) = state {
             break state;
         }
     };
-    (state.clone(), matches!(*state, FirstStart::Open).then_some(state))
+
+    let first_start = state.clone();
+    let is_first = matches!(first_start, FirstStart::Open);
+    DeploymentTurn { first_start, lock: is_first.then_some(state) }
 }
 
-/// The failure of a workload that the API server refuses whatever its missing files hold.
+/// Whether the case deploys the same as the other events of its Redis. Some cases deploy other
+/// manifests, or on other volumes.
+fn shares_first_start(case: &Case) -> bool {
+    if case.mutant.is_some() || case.runs_applications() {
+        return false;
+    }
+    case.tagged_event().is_some_and(|event| !event.changes_manifests() && !event.is_on_request())
+}
+
+/// Returns the result of the first event's deployment, for the other events to adopt.
+async fn first_start_outcome(world: &World, deployed: &Step) -> FirstStart {
+    // An assumption, a refused object or a limit of this machine changes the result after this
+    // step.
+    let is_final = !assumed::can_explain_failed_start(&world.stage)
+        && world.stage.refused.is_empty()
+        && world.stage.limit_hit().await.is_none();
+    match (deployed, &world.engine.result) {
+        (Err(failure), Some(row)) if failure.is_violation() && is_final => FirstStart::Failed(
+            Box::new(row.clone()),
+            failure.to_string(),
+            failure.places().to_vec(),
+        ),
+        _ => FirstStart::Done,
+    }
+}
+
+/// Returns a failure if the API server would refuse the workload, whatever its missing files hold.
 fn certain_refusal(workload: &Object) -> Option<Failure> {
-    let refusal =
-        workload.refusals().into_iter().next().filter(|_| workload.obstacle().is_none())?;
+    let refusal = workload.refusals().into_iter().next()?;
+    if workload.obstacle().is_some() {
+        return None;
+    }
+
     let refused = TargetError::Refused {
         key: workload.key(),
         place: refusal.place.clone(),
@@ -120,101 +157,140 @@ fn certain_refusal(workload: &Object) -> Option<Failure> {
     Some(Failure::from(refused).standing_at([refusal.place]))
 }
 
-/// The objects of the stage's set that are applied; `None` if the scenario's event cannot happen.
+/// Returns the objects of the stage's set that are to be applied. `None` if the scenario's event
+/// cannot happen; the engine then has the reason.
 pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Object>>> {
     let set = world.stage.set()?;
     let (written, _) =
         world.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
     let roles = world.stage.roles()?;
-    let as_written = Roles::of(&written);
+    let written_roles = Roles::of(&written);
     if roles.redis.is_empty() {
-        let only = as_written.redis.first().filter(|_| as_written.redis.len() == 1);
-        let refusal = only.and_then(|redis| certain_refusal(set.get(&redis.server.id.workload)?));
-        return Err(refusal.unwrap_or_else(|| Failure::skipped(without_redis(&written))));
+        return Err(no_redis_failure(&set, &written, &written_roles));
     }
+
     let redis = world.stage.redis()?;
-    let server = &redis.role.server;
-    // An empty stand-in for a config file would decide what Redis keeps.
-    for (peer, _) in peers(&roles, &redis.role)
-        .into_iter()
-        .filter(|(peer, is_sentinel)| *is_sentinel || peer.id == server.id)
-    {
-        if let Some(reason) = invented_config(&as_written, peer) {
-            return Err(set
-                .get(&redis.workload)
-                .and_then(certain_refusal)
-                .unwrap_or_else(|| Failure::skipped(reason)));
-        }
-    }
-    let workloads =
-        peers(&roles, &redis.role).into_iter().filter_map(|(peer, _)| set.get(&peer.id.workload));
-    if let Some((place, reason)) = workloads.into_iter().find_map(Object::obstacle) {
-        return Err(Failure::skipped(reason).standing_at([place]));
-    }
-    if server.replicas == Some(0) {
+    check_servers(&set, &roles, &written_roles, &redis)?;
+    if redis.role.server.replicas == Some(0) {
         let place = world.stage.redis_object()?.place_of("/spec/replicas");
         return Err(Failure::skipped(format!("{} asks for no pod ({place})", redis.workload)));
     }
-    world.engine.impossible =
-        world.stage.case.tagged_event().and_then(|event| unmet_need(&roles, &redis.role, event));
+
+    let event = world.stage.case.tagged_event();
+    world.engine.impossible = event.and_then(|event| unmet_need(&roles, &redis.role, event));
     let applications = world.stage.applications()?;
-    if world.stage.case.tagged_event().is_some_and(|event| event.spec().needs == Needs::Restore)
-        && !applications.restores(&redis.role)
-    {
+    let needs_restore = event.is_some_and(|event| event.spec().needs == Needs::Restore);
+    if needs_restore && !applications.restores(&redis.role) {
         world.engine.impossible = Some("no init container or Job restores a backup".into());
     }
     if world.engine.impossible.is_some() {
         return Ok(None);
     }
+
+    let mut objects = relevant_objects(&set, &roles, &redis);
+    remove_applications(&mut objects, &world.stage.case, &applications, &written);
+    applications.add_surroundings(&redis.role, &mut objects);
+    limit_replicas(&mut objects, &mut world.stage, &roles, &redis)?;
+    Ok(Some(objects))
+}
+
+/// Returns the failure for a set in which no container runs Redis once it has its stand-ins.
+fn no_redis_failure(set: &ManifestSet, written: &ManifestSet, written_roles: &Roles) -> Failure {
+    if let [only] = written_roles.redis.as_slice()
+        && let Some(workload) = set.get(&only.server.id.workload)
+        && let Some(refusal) = certain_refusal(workload)
+    {
+        return refusal;
+    }
+    Failure::skipped(without_redis(written))
+}
+
+/// Fails if Redis or one of its peers cannot be tested as the manifests define it.
+fn check_servers(set: &ManifestSet, roles: &Roles, written_roles: &Roles, redis: &Redis) -> Step {
+    let servers = peers(roles, &redis.role);
+
+    // An empty stand-in for a config file would decide what Redis keeps.
+    for &(server, is_sentinel) in &servers {
+        let needs_real_config = is_sentinel || server.id == redis.role.server.id;
+        if needs_real_config && let Some(reason) = invented_config(written_roles, server) {
+            let refusal = set.get(&redis.workload).and_then(certain_refusal);
+            return Err(refusal.unwrap_or_else(|| Failure::skipped(reason)));
+        }
+    }
+
+    for (server, _) in &servers {
+        if let Some((place, reason)) = set.get(&server.id.workload).and_then(Object::obstacle) {
+            return Err(Failure::skipped(reason).standing_at([place]));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the objects of the set. If its servers are in several namespaces, returns only those
+/// that are relevant to the namespace of this Redis.
+fn relevant_objects(set: &ManifestSet, roles: &Roles, redis: &Redis) -> Vec<Object> {
     let is_spread =
         roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
-    let mut objects = if is_spread {
-        set.relevant_to(&redis.workload.namespace).objects
-    } else {
-        set.objects.clone()
-    };
-    if world.stage.case.tagged_event().is_some() || world.stage.case.runs_applications() {
-        applications.remove_from(&mut objects);
+    if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() }
+}
+
+/// Removes the applications, if the case is an event or starts them itself. `redis_needs` holds the
+/// objects that Redis needs.
+fn remove_applications(
+    objects: &mut Vec<Object>,
+    case: &Case,
+    applications: &Applications,
+    redis_needs: &ManifestSet,
+) {
+    if case.tagged_event().is_some() || case.runs_applications() {
+        applications.remove_from(objects);
     }
-    if world.stage.case.runs_applications() {
-        // What only applications need starts with them.
+    if case.runs_applications() {
+        // A workload that only the applications need starts with them.
         objects.retain(|object| {
-            Workload::of(object).is_none() || written.get(&object.key()).is_some()
+            Workload::of(object).is_none() || redis_needs.get(&object.key()).is_some()
         });
     }
-    applications.add_surroundings(&redis.role, &mut objects);
-    for object in &mut objects {
-        let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS)
-        else {
+}
+
+/// Scales each workload with more than [`MAX_PODS`] replicas down to one. Skips the scenario if
+/// such a workload runs Redis or one of its peers.
+fn limit_replicas(objects: &mut [Object], stage: &mut Stage, roles: &Roles, redis: &Redis) -> Step {
+    for object in objects {
+        let Some(pods) = object.json["spec"]["replicas"].as_u64() else { continue };
+        if pods <= MAX_PODS {
             continue;
-        };
-        let (key, place) = (object.key(), object.place_of("/spec/replicas"));
-        if peers(&roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
+        }
+
+        let key = object.key();
+        let place = object.place_of("/spec/replicas");
+        if peers(roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
             let reason = format!(
                 "{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a \
                  smaller copy by --with FILE"
             );
             return Err(Failure::skipped(reason).standing_at([place]));
         }
+
         let text = format!("{key} ran with 1 of its {pods} pods ({place})");
-        assumed::announce(
-            &mut world.stage,
-            Assumption::harmless(Kind::Removed, key.to_string(), text),
-        );
+        assumed::announce(stage, Assumption::harmless(Kind::Removed, key.to_string(), text));
         object.json["spec"]["replicas"] = 1.into();
     }
-    Ok(Some(objects))
+    Ok(())
 }
 
+/// Applies the objects and starts the engine, which waits for Redis.
 pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> Step {
     let redis = world.stage.redis()?;
     let target = world.stage.target().await?;
     if !world.stage.case.subject.config.real_time {
         target.skip_waits(Skip::ALL);
     }
+
     world.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
     world.engine.objects = objects;
     let started = world.run().await.map(drop);
+
     // Any later step of a feature may measure time.
     if world.stage.case.tagged_event().is_none() {
         target.skip_waits(Skip::default());
@@ -222,6 +298,7 @@ pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> Step {
     started
 }
 
+/// Collects the engine's input from the stage.
 pub(in crate::scenario::steps) fn plan(world: &World) -> Step<Plan> {
     let redis = world.stage.redis()?.role;
     Ok(Plan {
@@ -242,17 +319,18 @@ pub(in crate::scenario::steps) fn plan(world: &World) -> Step<Plan> {
     })
 }
 
-/// Returns once the head start is over and the workload has so many ready pods, which may be never.
+/// Returns once [`HEAD_START`] is over and the workload has `wanted` ready pods, which may be
+/// never.
 async fn pods_are_ready(target: &dyn Target, workload: &ObjectKey, wanted: u64) -> Step {
-    let poll = wait::poll(Duration::from_millis(200), async || {
-        let ready =
-            pods_of(target, workload).await?.iter().filter(|pod| holds(pod, "Ready")).count();
+    let poll = wait::poll(POLL_INTERVAL, async || {
+        let pods = pods_of(target, workload).await?;
+        let ready = pods.iter().filter(|pod| holds(pod, "Ready")).count();
         Ok(if ready as u64 >= wanted {
             Poll::Ready(())
         } else {
             Poll::Pending(String::new(), Duration::ZERO)
         })
     });
-    // The progress shows what the start itself waits for.
+    // `drop` hides this wait from the progress display, which shows what the start waits for.
     wait::watched(drop, wait::pause(HEAD_START).then(|()| poll)).await
 }

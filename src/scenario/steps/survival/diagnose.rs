@@ -1,4 +1,7 @@
-//! Gives a violated guarantee its findings, by the rules that `verify PATH` uses.
+//! Adds findings to the failure of a violated guarantee, by the rules that `verify PATH` uses.
+//!
+//! A step describes what went wrong as symptoms, such as lost writes. The rules match the symptoms
+//! against the manifests and the engine's observation, and name a cause with its line and its fix.
 
 use super::{judge::needs_all_tools, values};
 use crate::{
@@ -9,7 +12,7 @@ use crate::{
     survival::{
         Severity,
         check::{STALLED, check},
-        observation::{Observation, ReadBack, Settling, WriteOutcome},
+        observation::{Fault, Observation, ReadBack, Settling, WriteOutcome},
         result::{Symptom, SymptomKind},
         run::{Plan, Run},
         view::View,
@@ -17,7 +20,7 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-/// A failure that came from waiting is no verdict if the machine stalled.
+/// Makes the failure of a wait inconclusive if this machine stalled during the run.
 pub(in crate::scenario::steps) fn unless_stalled(run: &Run, failure: Failure) -> Failure {
     failure.stalled_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
 }
@@ -25,17 +28,24 @@ pub(in crate::scenario::steps) fn unless_stalled(run: &Run, failure: Failure) ->
 /// Whether a single Redis lost writes from before the fault, in a scenario that has only clients
 /// that keep writing.
 fn lost_earlier_writes(observation: &Observation, shard: usize) -> bool {
-    let (shard, fault_ms) =
-        (&observation.shards[shard], observation.faults.first().map_or(0, |fault| fault.at_ms));
-    observation.before.view.replicas().next().is_none()
-        && shard.acknowledged == 0
-        && shard
-            .writes
-            .iter()
-            .any(|writes| matches!(writes.outcome, WriteOutcome::Lost) && writes.from_ms < fault_ms)
+    let shard = &observation.shards[shard];
+    if has_replicas_at_start(observation) || shard.acknowledged != 0 {
+        return false;
+    }
+
+    let fault_ms = observation.faults.first().map_or(0, |fault| fault.at_ms);
+    shard
+        .writes
+        .iter()
+        .any(|writes| matches!(writes.outcome, WriteOutcome::Lost) && writes.from_ms < fault_ms)
+}
+
+fn has_replicas_at_start(observation: &Observation) -> bool {
+    observation.before.view.replicas().next().is_some()
 }
 
 impl World {
+    /// Adds the findings for these symptoms to a violation. Other failures are returned unchanged.
     pub(super) async fn with_findings(
         &mut self,
         run: &Run,
@@ -48,7 +58,7 @@ impl World {
         Box::pin(try_findings(self, run, failure, symptoms)).await.unwrap_or_else(|failure| failure)
     }
 
-    /// What the rules make of the symptoms. Findings about a chart point at its values.
+    /// Runs the rules on the symptoms. Findings about a chart point at its values.
     pub(super) async fn diagnose(
         &self,
         plan: &Plan,
@@ -58,19 +68,17 @@ impl World {
         let index = Index::of(&plan.set);
         let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
         let mut diagnosis = rules::diagnose(&facts, observation, symptoms);
-        for redis in
-            plan.roles.redis.iter().filter(|redis| plan.represented.contains(&redis.server.id))
-        {
-            diagnosis
-                .add_predictions(&Facts::new(&index, &plan.roles, redis, &plan.usage), observation);
+        for redis in &plan.roles.redis {
+            if plan.represented.contains(&redis.server.id) {
+                let facts = Facts::new(&index, &plan.roles, redis, &plan.usage);
+                diagnosis.add_predictions(&facts, observation);
+            }
         }
-        let releases = self
-            .stage
-            .case
-            .subject
-            .releases()
-            .filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty());
-        if let Some(releases) = releases {
+
+        if let Some(releases) = self.stage.case.subject.releases()
+            && !releases.is_empty()
+            && !diagnosis.findings.is_empty()
+        {
             let addresses = values::addresses(plan, observation, symptoms);
             Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
         }
@@ -92,30 +100,33 @@ fn is_about_login(finding: &Finding) -> bool {
     rules::category(&finding.id) == rules::Category::OpenLogin
 }
 
-/// The failure for a wait that ended with problems.
+/// Returns the failure for a wait for a healthy Redis that ended with problems.
 pub(in crate::scenario::steps) async fn unhealthy(
     world: &mut World,
     run: &Run,
-    what: &str,
+    headline: &str,
     settling: Settling,
 ) -> Failure {
-    let seen: Vec<&str> = settling.problems.iter().map(|problem| problem.text.as_str()).collect();
-    let failure = Failure::violated(format!("{what}: {}", seen.join("; ")));
-    let first = seen.first().copied().unwrap_or_default();
-    let failure = failure
+    let problems: Vec<&str> =
+        settling.problems.iter().map(|problem| problem.text.as_str()).collect();
+    let first = problems.first().copied().unwrap_or_default();
+
+    // The last of these that is a valid title wins.
+    let failure = Failure::violated(format!("{headline}: {}", problems.join("; ")))
         .titled("Redis does not become healthy")
-        .titled(what)
+        .titled(headline)
         .titled(first)
-        .titled(&format!("{what}: {first}"));
+        .titled(&format!("{headline}: {first}"));
+
     let symptoms = run.record_problems(settling);
     world.with_findings(run, failure, symptoms).await
 }
 
-/// The failure for writes that were read back and are missing.
+/// Returns the failure for writes that were read back and are missing.
 pub(in crate::scenario::steps) async fn lost(
     world: &mut World,
     run: &Run,
-    seen: String,
+    message: String,
 ) -> Failure {
     let mut symptoms = check(&run.observation.borrow()).symptoms;
     symptoms.retain(|symptom| symptom.kind.is_loss());
@@ -126,25 +137,28 @@ pub(in crate::scenario::steps) async fn lost(
             symptom.kind = SymptomKind::Lost { shard };
         }
     }
-    let failure = world.with_findings(run, Failure::violated(seen).with_loss(), symptoms).await;
+
+    let failure = world.with_findings(run, Failure::violated(message).with_loss(), symptoms).await;
     let procedure = blame::last_procedure(world).map(|procedure| procedure.place.clone());
     failure.pointing_to(procedure.or_else(|| world.stage.place_of_data()))
 }
 
-/// Why Redis lost keys that an application wrote. Empty unless it restarted with fewer keys, and
-/// its storage could not keep them.
+/// Returns the findings that explain why Redis lost keys that an application wrote. Empty unless
+/// Redis restarted with fewer keys, and its storage could not keep them.
 pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> Step<Vec<Finding>> {
     let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
-    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults() && !allows_loss) else {
+    let Some(run) = &world.engine.run else { return Ok(Vec::new()) };
+    if !run.has_faults() || allows_loss {
         return Ok(Vec::new());
-    };
+    }
+
     let view = run.poll().await?;
     let Some(read_back) = lost_keys(&run.observation.borrow(), &view) else {
         return Ok(Vec::new());
     };
     run.collect_evidence().await?;
 
-    // The rules get a copy: the run's own writes were not read back.
+    // The rules get an edited copy, because the run's own writes were not read back.
     let mut observation = run.observation.borrow().clone();
     let symptom = Symptom {
         kind: SymptomKind::Lost { shard: 0 },
@@ -153,6 +167,7 @@ pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> St
     };
     observation.shards[0].read_back = Some(read_back);
     observation.after = Some(Settling { view, ..Settling::default() });
+
     let mut findings = world.diagnose(&run.plan, &observation, &[symptom]).await.findings;
     findings.retain(|finding| {
         finding.severity == Severity::Error && rules::category(&finding.id).is_loss()
@@ -160,61 +175,68 @@ pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> St
     Ok(findings)
 }
 
-/// The keys that a single Redis had before a fault, and that its next process lacked.
+/// Returns how many keys a single Redis lost when a fault restarted it. `None` if it lost none, or
+/// if there are several shards or any replicas.
 fn lost_keys(observation: &Observation, now: &View) -> Option<ReadBack> {
-    if observation.shards.len() != 1 || observation.before.view.replicas().next().is_some() {
+    if observation.shards.len() != 1 || has_replicas_at_start(observation) {
         return None;
     }
     let (master, _) = now.masters().next()?;
-    for fault in &observation.faults {
-        let Some((old, had)) =
-            observation.view_before(fault).and_then(|view| view.masters().next())
-        else {
-            continue;
-        };
-        // An application may have written again since the restart.
-        let mut later = observation
-            .views
-            .iter()
-            .filter(|view| view.at_ms >= fault.at_ms)
-            .chain([now])
-            .flat_map(View::masters);
-        let restarted = later.find(|(new, _)| new.run_id.is_some() && new.run_id != old.run_id);
-        if let Some((_, has)) = restarted.filter(|(_, has)| has.keys < had.keys) {
-            let summary = format!(
-                "the number of keys fell from {} to {} when Redis restarted",
-                had.keys, has.keys
-            );
-            return Some(ReadBack {
-                pod: master.pod.clone(),
-                lost: usize::try_from(had.keys - has.keys).unwrap_or(usize::MAX),
-                summary,
-            });
-        }
-    }
-    None
+
+    let KeyCounts { before, after } = observation
+        .faults
+        .iter()
+        .filter_map(|fault| keys_around_restart(observation, fault, now))
+        .find(|keys| keys.after < keys.before)?;
+    Some(ReadBack {
+        pod: master.pod.clone(),
+        lost: usize::try_from(before - after).unwrap_or(usize::MAX),
+        summary: format!("the number of keys fell from {before} to {after} when Redis restarted"),
+    })
 }
 
-/// The failure for replicas that do not catch up.
+/// The number of keys in a master before and after its restart.
+struct KeyCounts {
+    before: u64,
+    after: u64,
+}
+
+/// Counts the master's keys before a fault and in its next process. `None` if no restart was seen.
+fn keys_around_restart(observation: &Observation, fault: &Fault, now: &View) -> Option<KeyCounts> {
+    let (old_master, old_state) = observation.view_before(fault)?.masters().next()?;
+
+    // The first view of the new process counts, because an application may have written since.
+    let later_views = observation.views.iter().filter(|view| view.at_ms >= fault.at_ms);
+    let (_, new_state) = later_views
+        .chain([now])
+        .flat_map(View::masters)
+        .find(|(master, _)| master.run_id.is_some() && master.run_id != old_master.run_id)?;
+    Some(KeyCounts { before: old_state.keys, after: new_state.keys })
+}
+
+/// Returns the symptoms of the deployment as the engine last saw it.
+fn current_symptoms(run: &Run) -> Vec<Symptom> {
+    run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 })
+}
+
+/// Adds a title and findings to the failure for replicas that do not catch up.
 pub(in crate::scenario::steps) async fn not_in_sync(
     world: &mut World,
     run: &Run,
     failure: Failure,
 ) -> Failure {
-    let symptoms =
-        run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
-    world
-        .with_findings(run, failure.titled("a replica does not catch up with its master"), symptoms)
-        .await
+    let symptoms = current_symptoms(run);
+    let failure = failure.titled("a replica does not catch up with its master");
+    world.with_findings(run, failure, symptoms).await
 }
 
-/// The failure for a master that no replica replaced.
+/// Adds findings to the failure for a master that no replica replaced.
 pub(in crate::scenario::steps) async fn not_promoted(
     world: &mut World,
     run: &Run,
     failure: Failure,
 ) -> Failure {
-    let had_replicas = run.observation.borrow().before.view.replicas().next().is_some();
+    let had_replicas = has_replicas_at_start(&run.observation.borrow());
     let failure = if had_replicas {
         failure
     } else {
@@ -222,17 +244,17 @@ pub(in crate::scenario::steps) async fn not_promoted(
             .titled("no master has a replica that could take over")
             .fixed_by("Give each master a replica on another node.")
     };
-    world.with_findings(run, failure, run.record_failed_election().into_iter().collect()).await
+    let symptoms = Vec::from_iter(run.record_failed_election());
+    world.with_findings(run, failure, symptoms).await
 }
 
-/// The failure for Sentinels that count other members than there are.
+/// Adds findings to the failure for Sentinels that report a wrong number of members.
 pub(in crate::scenario::steps) async fn miscounted(
     world: &mut World,
     run: &Run,
     failure: Failure,
 ) -> Failure {
-    let mut symptoms =
-        run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
+    let mut symptoms = current_symptoms(run);
     symptoms.push(Symptom {
         kind: SymptomKind::Miscounts,
         severity: Severity::Error,
@@ -241,7 +263,8 @@ pub(in crate::scenario::steps) async fn miscounted(
     world.with_findings(run, failure, symptoms).await
 }
 
-/// Fails if the evidence shows that the run or a stand-in is at fault, and not the manifests.
+/// Returns the failure with the errors that the rules find. Fails if the evidence shows that the
+/// run or a stand-in is at fault, and not the manifests.
 async fn try_findings(
     world: &mut World,
     run: &Run,
@@ -252,29 +275,32 @@ async fn try_findings(
     let crash = judge::explain_crashes(world, run).await?;
     let observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
+
     let is_unhealthy = symptoms.iter().any(|symptom| {
         matches!(symptom.kind, SymptomKind::Unhealthy(_) | SymptomKind::NotRecovered(_))
     });
     if is_unhealthy {
         needs_all_tools(&observation, &run.plan)?;
     }
-    let failure = match crash.filter(|_| is_unhealthy) {
-        Some(crash) => crash,
-        None if symptoms.iter().any(|symptom| symptom.kind.depends_on_time()) => {
+    let failure = match crash {
+        Some(crash) if is_unhealthy => crash,
+        _ if symptoms.iter().any(|symptom| symptom.kind.depends_on_time()) => {
             unless_stalled(run, failure.due_to(Some(Circumstance::Timeout)))
         }
-        None => failure,
+        _ => failure,
     };
-    // The guarantee forbids what the manifests may allow.
-    symptoms.iter_mut().for_each(|symptom| symptom.severity = Severity::Error);
-    let mut findings = world.diagnose(&run.plan, &observation, &symptoms).await.findings;
-    if let Some(doubt) = findings
-        .iter()
-        .max_by_key(|finding| finding.severity)
-        .filter(|worst| worst.severity == Severity::Untested)
-    {
-        return Err(Failure::skipped(&doubt.text));
+
+    // Every symptom is an error here: the guarantee forbids what the manifests may allow.
+    for symptom in &mut symptoms {
+        symptom.severity = Severity::Error;
     }
+    let mut findings = world.diagnose(&run.plan, &observation, &symptoms).await.findings;
+    if let Some(worst) = findings.iter().max_by_key(|finding| finding.severity)
+        && worst.severity == Severity::Untested
+    {
+        return Err(Failure::skipped(&worst.text));
+    }
+
     findings
         .retain(|finding| finding.severity == Severity::Error && !rules::is_unexplained(finding));
     Ok(failure.with_findings(findings))

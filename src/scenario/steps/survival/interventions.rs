@@ -1,4 +1,8 @@
-//! Records what the run did to start a deployment, so that no guarantee gets its tick for that.
+//! Records how the test run helped a deployment to start.
+//!
+//! The run may restart a workload that started before Redis, or form a Redis Cluster itself. Each
+//! such intervention becomes an assumption, so that no guarantee passes because of work that the
+//! manifests did not do.
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
@@ -33,76 +37,84 @@ const LAYOUT_REQUESTS: [&str; 10] = [
     "role",
 ];
 
+/// Records the interventions of the run's start as assumptions, and reports the errors that made
+/// them necessary.
 pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
     let observation = run.observation.borrow().clone();
     let case = &world.stage.case;
-    let of_stand_ins = settings_of_later_versions(world, run);
-    let has_acted = world.fault.has_acted_before(world.step);
-    world
-        .stage
-        .assumed
-        .extend(assumptions(case, &observation, has_acted).into_iter().chain(of_stand_ins));
 
-    // An event reports them among its own findings.
+    let stand_in_assumptions = settings_of_later_versions(world, run);
+    let has_acted = world.fault.has_acted_before(world.step);
+    let mut assumptions = start_assumptions(case, &observation, has_acted);
+    assumptions.extend(stand_in_assumptions);
+    world.stage.assumed.extend(assumptions);
+
+    // An event reports the errors of the start among its own findings.
     let has_failure = observation.failed_job.is_some() || !observation.early_starts.is_empty();
-    if !has_failure || case.tagged_event().is_some() || case.mutant.is_some() {
-        return;
+    if has_failure && case.tagged_event().is_none() && case.mutant.is_none() {
+        record_start_errors(world, run, &observation).await;
     }
-    let mut symptoms = check(&observation).symptoms;
-    let is_failed_setup = |symptom: &Symptom| {
-        symptom.kind == SymptomKind::ClusterNotFormed && observation.failed_job.is_some()
-    };
-    symptoms.retain(|symptom| is_error_of_system(symptom) || is_failed_setup(symptom));
-    for finding in world.diagnose(&run.plan, &observation, &symptoms).await.findings {
+}
+
+/// Diagnoses a failed set-up job or a workload that started too early, and reports the findings for
+/// the whole system.
+async fn record_start_errors(world: &World, run: &Run, observation: &Observation) {
+    let mut symptoms = check(observation).symptoms;
+    symptoms.retain(|symptom| {
+        let is_failed_setup =
+            symptom.kind == SymptomKind::ClusterNotFormed && observation.failed_job.is_some();
+        is_error_of_system(symptom) || is_failed_setup
+    });
+
+    let starts = &world.stage.case.subject.starts;
+    for finding in world.diagnose(&run.plan, observation, &symptoms).await.findings {
         if finding.severity == Severity::Error {
-            case.subject.starts.record_error(finding, None);
+            starts.record_error(finding, None);
         } else if rules::is_unformed_cluster(&finding) {
-            // The run may be why the set-up failed. Its records decide the verdicts, and this shows
-            // the log.
-            case.subject
-                .starts
-                .record_error(Finding { severity: Severity::Warning, ..finding }, None);
+            // The run itself may be why the set-up failed. The assumptions decide the verdicts, and
+            // this warning only shows the log.
+            starts.record_error(Finding { severity: Severity::Warning, ..finding }, None);
         }
     }
 }
 
-/// Whether [`record`] reports it for the whole system, so that no scenario warns of it.
+/// Whether [`record`] reports the symptom for the whole system, so that no scenario warns of it.
 pub(super) fn is_error_of_system(symptom: &Symptom) -> bool {
     symptom.severity == Severity::Error
         && matches!(symptom.kind, SymptomKind::ClusterNotFormed | SymptomKind::StartedEarly { .. })
 }
 
-/// A stand-in has started with a setting on which its image would exit.
+/// Returns an assumption for each setting that a running stand-in accepts, but on which the real
+/// image would exit.
 fn settings_of_later_versions(world: &World, run: &Run) -> Vec<Assumption> {
     let view = run.view();
-    let mut records = Vec::new();
-    for server in run
-        .deployment
-        .servers
-        .iter()
-        .filter(|server| view.members.iter().any(|one| server.runs(one) && one.answers()))
-    {
+    let mut assumptions = Vec::new();
+
+    for server in &run.deployment.servers {
+        let is_running = view.members.iter().any(|member| server.runs(member) && member.answers());
+        if !is_running {
+            continue;
+        }
+
         let id = &server.role.id;
-        let image = run
-            .plan
-            .set
-            .get(&id.workload)
-            .and_then(|object| object.str_at(&format!("{}/image", id.pointer)))
-            .unwrap_or_default();
+        let workload = run.plan.set.get(&id.workload);
+        let image_pointer = format!("{}/image", id.pointer);
+        let image = workload.and_then(|object| object.str_at(&image_pointer)).unwrap_or_default();
         if assumed::is_stand_in(&world.stage, &run.plan.applied, image) {
-            records.extend(assumed::of_later_settings(image, &server.role));
+            assumptions.extend(assumed::of_later_settings(image, &server.role));
         }
     }
-    records
+    assumptions
 }
 
+/// Returns an assumption for each workload that the run restarted, and one if it formed the
+/// Cluster.
+///
 /// `has_acted` says that a `When` step came before this start. The scenario then tests its own way
 /// to deploy.
-fn assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<Assumption> {
-    let effect = |is_about_it: bool| {
-        if is_about_it || case.is_tagged(DEPLOYS) { Effect::Decides } else { Effect::Helps }
-    };
-    let mut records = Vec::new();
+fn start_assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<Assumption> {
+    let tests_deploying = case.is_tagged(DEPLOYS);
+    let mut assumptions = Vec::new();
 
     for start in &observation.early_starts {
         let text = format!(
@@ -110,12 +122,8 @@ fn assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<A
              for Redis",
             start.workload
         );
-        records.push(Assumption::new(
-            Kind::Invented,
-            effect(false),
-            "that Redis starts first",
-            text,
-        ));
+        let effect = if tests_deploying { Effect::Decides } else { Effect::Helps };
+        assumptions.push(Assumption::new(Kind::Invented, effect, "that Redis starts first", text));
     }
 
     if observation.formed_cluster {
@@ -127,26 +135,37 @@ fn assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<A
                      that forms it"
                 .to_owned(),
         };
-        let is_about_it =
+        let tests_forming =
             !case.is_generic() && (has_acted || may_be_about_forming(case, observation));
-        records.push(Assumption::new(
+        let effect = if tests_forming || tests_deploying { Effect::Decides } else { Effect::Helps };
+        assumptions.push(Assumption::new(
             Kind::Invented,
-            effect(is_about_it),
+            effect,
             "that the Cluster is formed",
             text,
         ));
     }
-    records
+    assumptions
 }
 
-/// Without a fault, a scenario checks what the start has left. After a failed set-up, that is the
-/// work of the run.
+/// Whether the scenario may check how the Cluster was formed.
+///
+/// A scenario without a fault checks the state after the start. If the set-up job failed, that
+/// state is the work of the run.
 fn may_be_about_forming(case: &Case, observation: &Observation) -> bool {
     let steps = &case.scenario.steps;
     if steps.have(Property::InjectsFault) {
         return false;
     }
-    let mut texts = steps.iter().flat_map(|step| [&step.value].into_iter().chain(&step.docstring));
-    observation.failed_job.is_some()
-        || texts.any(|text| LAYOUT_REQUESTS.iter().any(|request| has_words(text, request)))
+    if observation.failed_job.is_some() {
+        return true;
+    }
+
+    steps.iter().any(|step| {
+        asks_for_layout(&step.value) || step.docstring.as_deref().is_some_and(asks_for_layout)
+    })
+}
+
+fn asks_for_layout(text: &str) -> bool {
+    LAYOUT_REQUESTS.iter().any(|request| has_words(text, request))
 }

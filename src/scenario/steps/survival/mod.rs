@@ -18,6 +18,7 @@ use crate::{
     survival,
     survival::{
         Event, injectors,
+        result::Checked,
         run::{Inject, Run},
         traffic::{Comparison, Ledger, Observation, json_lines},
     },
@@ -29,40 +30,47 @@ use std::rc::Rc;
 
 const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";
 
-/// The engine's state in one scenario.
+/// The state of the survival engine in one scenario.
 #[derive(Default)]
 pub(super) struct Engine {
+    /// The run of the Redis under test; `None` until a step needs it.
     pub(super) run: Option<Rc<Run>>,
-    /// Of other Redis in the manifests that a request has named. No fault hits them.
+    /// The runs of other Redis workloads that a request has named. No fault hits them.
     pub(super) others: Vec<Rc<Run>>,
-    /// The last fault was a whole event, from which the deployment must recover.
+    /// Whether the last fault was a whole event, from which the deployment must recover.
     pub(super) is_after_event: bool,
-    /// The last comparison of the writes with what Redis has.
+    /// The last comparison of the recorded writes with the data in Redis.
     pub(super) compared: Option<Comparison>,
-    /// All writes, and the roles over time, once the scenario is over.
+    /// All writes of the clients. Filled in when the scenario ends.
     pub(super) ledger: Ledger,
+    /// The roles of the servers over time. Filled in when the scenario ends.
     pub(super) observed: Option<Observation>,
     pub(super) outages: Vec<Outage>,
-    /// What was applied last.
+    /// The objects that were applied last.
     objects: Vec<Object>,
     /// Why the scenario's event cannot happen, if that is clear without deploying.
     pub(super) impossible: Option<String>,
     /// The Redis of the old manifests that an upgrade replaces.
     upgraded: Option<roles::Redis>,
+    /// The scenario's row in the table of events, once the event is judged.
     result: Option<Survival>,
 }
 
 impl Engine {
-    /// Stops the clients that a scenario has left running, and keeps their records. Returns their
-    /// run.
+    /// Stops the clients that the scenario has left running, and saves their records as evidence.
+    /// Returns the run, if there was one.
     pub(super) async fn stop(&mut self, evidence: &Evidence) -> Option<Rc<Run>> {
         let run = self.run.take()?;
-        match run.stop_clients().await.and(run.stop_observing().await) {
+
+        let clients_stopped = run.stop_clients().await;
+        let observer_stopped = run.stop_observing().await;
+        match clients_stopped.and(observer_stopped) {
             Ok(observed) => self.observed = observed,
             Err(error) => {
                 evidence.timeline("clients", serde_json::json!({ "error": error.to_string() }));
             }
         }
+
         self.ledger = run.ledger(true);
         if !self.ledger.writes.is_empty() {
             evidence.file("ledger.jsonl", self.ledger.to_json_lines());
@@ -75,23 +83,27 @@ impl Engine {
     }
 }
 
-/// The run. After an event, fails unless the deployment has recovered from it.
+/// Returns the run. After an event, fails unless the deployment has recovered from that event.
 pub(super) async fn recovered_run(world: &mut World) -> Step<Rc<Run>> {
     let run = world.run().await?;
     if world.engine.is_after_event
         && let Some(symptom) = run.recovery_error().await?
     {
-        return Err(world
-            .with_findings(&run, Failure::violated(&symptom.text), vec![symptom])
-            .await);
+        let failure = Failure::violated(&symptom.text);
+        return Err(world.with_findings(&run, failure, vec![symptom]).await);
     }
     Ok(run)
 }
 
+/// Injects the faults of an event.
 pub(super) async fn inject_event(world: &mut World, event: Event) -> Step {
-    // The table of events has another scenario for the last fault.
-    let parts = injectors::parts(event).filter(|_| world.stage.case.tagged_event().is_some());
-    inject_faults(world, event, parts.map_or(injectors::whole(event), |[first, _]| first)).await
+    let is_in_event_table = world.stage.case.tagged_event().is_some();
+    let faults = match injectors::parts(event) {
+        // The table of events has another scenario for the last fault.
+        Some([first_faults, _]) if is_in_event_table => first_faults,
+        _ => injectors::whole(event),
+    };
+    inject_faults(world, event, faults).await
 }
 
 async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step {
@@ -101,14 +113,17 @@ async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step 
         upgrade::prepare_upgrade(world, &run).await?;
     }
     world.age_writes(&run).await?;
-    run.inject(event, faults, world.stage.case.tagged_event().is_some()).await?;
+
+    let is_in_event_table = world.stage.case.tagged_event().is_some();
+    run.inject(event, faults, is_in_event_table).await?;
     let run = upgrade::follow(world, run);
     world.record_faults(&run);
     world.engine.is_after_event = true;
+
     // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the
-    // user's must not pass without it.
+    // user's must not pass without its event.
     match &run.observation.borrow().skipped {
-        Some(reason) if world.stage.case.tagged_event().is_none() => {
+        Some(reason) if !is_in_event_table => {
             Err(Failure::skipped(format!("{event} cannot happen: {reason}")))
         }
         _ => Ok(()),
@@ -139,7 +154,10 @@ declare!(it_happens: InjectsFault, InjectsEvent);
 #[when(expr = "{string} happens to it")]
 async fn it_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
-    if world.engine.impossible.is_some() { Ok(()) } else { inject_event(world, event).await }
+    if world.engine.impossible.is_some() {
+        return Ok(());
+    }
+    inject_event(world, event).await
 }
 
 declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
@@ -148,12 +166,15 @@ declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
 #[when(expr = "the last fault of {string} happens to it")]
 async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
-    let fault = injectors::parts(event).map_or(injectors::whole(event), |[_, last]| last);
     if world.engine.impossible.is_some() {
-        Ok(())
-    } else {
-        inject_faults(world, event, fault).await
+        return Ok(());
     }
+
+    let last_fault = match injectors::parts(event) {
+        Some([_, last_fault]) => last_fault,
+        None => injectors::whole(event),
+    };
+    inject_faults(world, event, last_fault).await
 }
 
 /// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data.
@@ -163,6 +184,7 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
     if world.engine.impossible.is_some() {
         return Ok(());
     }
+
     let run = world.engine.run.clone().ok_or_else(|| Failure::broken(NEEDS_WRITES))?;
     if run.observation.borrow().shards.iter().all(|shard| shard.acknowledged == 0) {
         return Err(Failure::broken(NEEDS_WRITES));
@@ -170,6 +192,8 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
     if run.observation.borrow().event.is_none() {
         return Err(Failure::broken("no earlier step ended Redis"));
     }
+
+    // `World::run` can reload the run only while there is no other reference to it.
     drop(run);
     let run = world.run().await?;
     judge::judge(world, &run).await
@@ -187,22 +211,31 @@ async fn no_write_is_lost(world: &mut World) -> Step {
     if run.observation.borrow().shards.iter().all(|shard| shard.read_back.is_none()) {
         judge::judge(world, &run).await?;
     }
+
     let checked = survival::check::check(&run.observation.borrow());
-    let seen = match checked.in_flight.filter(|writes| writes.lost > 0) {
-        Some(writes) => {
-            let allowed = writes
-                .allowed_by
-                .map(|setting| format!(", as {setting} allows"))
-                .unwrap_or_default();
-            format!(
-                "the last {} acknowledged writes are lost ({} ms){allowed}",
-                writes.lost, writes.lost_ms
-            )
-        }
-        None if checked.lost > 0 => {
-            format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged)
-        }
-        None => return Box::pin(later_loss::qualify_deletions(world)).await,
-    };
-    Err(diagnose::lost(world, &run, seen).await)
+    match describe_loss(&checked) {
+        Some(loss) => Err(diagnose::lost(world, &run, loss).await),
+        None => Box::pin(later_loss::qualify_deletions(world)).await,
+    }
+}
+
+/// Says how many acknowledged writes are lost; `None` if all are kept.
+fn describe_loss(checked: &Checked) -> Option<String> {
+    if let Some(in_flight) = &checked.in_flight
+        && in_flight.lost > 0
+    {
+        let allowed = match &in_flight.allowed_by {
+            Some(setting) => format!(", as {setting} allows"),
+            None => String::new(),
+        };
+        return Some(format!(
+            "the last {} acknowledged writes are lost ({} ms){allowed}",
+            in_flight.lost, in_flight.lost_ms
+        ));
+    }
+
+    if checked.lost == 0 {
+        return None;
+    }
+    Some(format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged))
 }

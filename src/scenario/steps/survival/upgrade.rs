@@ -1,4 +1,7 @@
 //! Deploys the old manifests for the event `upgrade`, and hands the new ones to the engine.
+//!
+//! The old manifests are those of `--from`. Without that option, a generic scenario upgrades the
+//! manifests under test to themselves.
 
 use crate::{
     base::assumption::{Assumption, Kind},
@@ -9,7 +12,7 @@ use crate::{
         take_known_values,
     },
     scenario::steps::{
-        Failure, Step, World,
+        Circumstance, Failure, Step, World,
         stage::{admission::admit_clients, assumed},
         survival::deploy,
     },
@@ -19,105 +22,140 @@ use crate::{
 use std::{rc::Rc, sync::Arc};
 
 impl World {
-    /// Deploys the old manifests. The stage speaks of the new ones before and afterwards.
+    /// Deploys the old manifests. The stage holds the new manifests before and after this call.
     pub(super) async fn deploy_old(&mut self) -> Step {
-        let (subject, index) = (Arc::clone(&self.stage.case.subject), self.stage.case.redis);
-        // A mutant is a change of the subject's own manifests.
-        let old = match subject.old().await {
-            Some(old) => old,
-            None if self.stage.case.is_generic() => subject.needed().await.map(|(set, _)| set),
-            None => {
-                return Err(Failure::unsupported(
-                    Capability::Field("upgrade".into()),
-                    "name the old manifests with --from",
-                ));
-            }
-        };
-        let do_not_run = Some(crate::scenario::steps::Circumstance::OldManifestsDoNotRun);
-        let old = old.map_err(|error| {
-            Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}")).due_to(do_not_run)
-        })?;
-        let (new, applications) = Box::pin(upgraded(self)).await?;
+        let selected_redis = self.stage.case.redis;
+        let new_index = selected_redis.unwrap_or(0);
+
+        let old = load_old_manifests(self).await?;
+        let (new, applications) = Box::pin(load_new_manifests(self)).await?;
         let mut new = keep_anonymous_volumes(&new);
-        let Some(counterpart) = old.counterpart(&new, index.unwrap_or(0)) else {
-            return Err(Failure::skipped(format!(
-                "the old manifests do not have {}",
-                self.stage.redis()?.workload
-            )));
+        let Some(old_index) = old.counterpart(&new, new_index) else {
+            let workload = self.stage.redis()?.workload;
+            return Err(Failure::skipped(format!("the old manifests do not have {workload}")));
         };
+
+        // Make the old version fit the new one, so that the test itself adds no difference.
         let old = self.stage.with_image_volumes(old).await?;
-        // An anonymous volume promises nothing, unless the new container gets it too.
-        let volume = |set: &ManifestSet, index: usize| {
-            Roles::of(set).redis.into_iter().nth(index).map(|redis| redis.data.volume)
-        };
-        let kept = Some(keep_anonymous_volumes(&old))
-            .filter(|kept| volume(kept, counterpart) == volume(&new, index.unwrap_or(0)));
-        let mut old = self
-            .stage
-            .completed(&with_claim_names_of(&new, kept.unwrap_or_else(|| old.as_ref().clone())))
-            .await?
-            .set;
-        for key in [take_known_values(&mut new, &old), take_known_values(&mut old, &new)]
-            .into_iter()
-            .flatten()
-        {
-            let text = format!(
-                "only one version has the values of {key}: the upgrade assumes that they stay the \
-                 same"
-            );
-            assumed::announce(
-                &mut self.stage,
-                Assumption::harmless(Kind::Invented, key.to_string(), text),
-            );
-        }
+        let old = with_matching_volumes(&old, old_index, &new, new_index);
+        let mut old = self.stage.completed(&old).await?.set;
+        share_known_values(self, &mut old, &mut new);
+
+        // Switch the stage to the old version, and deploy it.
         old.teach_secrets(self.stage.evidence().redactor());
         self.stage.keep_set(Arc::new(old));
-        self.stage.case.redis = Some(counterpart);
-        self.engine.upgraded = self.stage.roles()?.redis.get(counterpart).cloned();
+        self.stage.case.redis = Some(old_index);
+        self.engine.upgraded = self.stage.roles()?.redis.get(old_index).cloned();
         let deployed = match deploy::objects_to_apply(self).await {
             Ok(objects) => deploy::deploy(self, objects.unwrap_or_default()).await,
             Err(failure) => Err(failure),
         };
+
+        // Switch back, even if the deployment failed.
         self.stage.keep_set(Arc::new(new));
         self.stage.applications = Some(applications);
-        (self.stage.case.redis, self.engine.result) = (index, None);
-        deployed.map_err(|failure| {
-            if failure.is_violation() {
-                failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(do_not_run)
-            } else {
-                failure
-            }
-        })
+        self.stage.case.redis = selected_redis;
+        self.engine.result = None;
+
+        deployed.map_err(skip_if_violation)
     }
 }
 
-/// The set that the upgrade applies, and its applications.
-async fn upgraded(world: &mut World) -> Step<(Arc<ManifestSet>, Arc<Applications>)> {
+/// Returns the manifests that run before the upgrade.
+async fn load_old_manifests(world: &World) -> Step<Arc<ManifestSet>> {
+    let case = &world.stage.case;
+
+    let rendered = match case.subject.old().await {
+        Some(rendered) => rendered,
+        // A mutant is a change of the subject's own manifests.
+        None if case.is_generic() => case.subject.needed().await.map(|(set, _)| set),
+        None => {
+            return Err(Failure::unsupported(
+                Capability::Field("upgrade".into()),
+                "name the old manifests with --from",
+            ));
+        }
+    };
+
+    rendered.map_err(|error| {
+        Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}"))
+            .due_to(Some(Circumstance::OldManifestsDoNotRun))
+    })
+}
+
+/// Returns the manifests that the upgrade applies, and their applications.
+async fn load_new_manifests(world: &mut World) -> Step<(Arc<ManifestSet>, Arc<Applications>)> {
     let subject = Arc::clone(&world.stage.case.subject);
     if world.stage.case.mutant.is_some() {
         return Ok((world.stage.set()?, world.stage.applications()?));
     }
+
     let installed = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-    let old = subject
-        .old_as_written()
-        .await
-        .transpose()
-        .map_err(|error| Failure::from(error.as_ref()))?;
-    let old = old.as_ref().unwrap_or(&installed);
+    let old_as_written = subject.old_as_written().await.transpose();
+    let old_as_written = old_as_written.map_err(|error| Failure::from(error.as_ref()))?;
+    let old = old_as_written.as_ref().unwrap_or(&installed);
     old.teach_secrets(world.stage.evidence().redactor());
-    let Some(new) = subject
+
+    let upgraded = subject
         .upgraded_over(old)
         .await
-        .map_err(|reason| Failure::skipped(format!("at the upgrade, {reason}")))?
-    else {
+        .map_err(|reason| Failure::skipped(format!("at the upgrade, {reason}")))?;
+    let Some(new) = upgraded else {
+        // An upgrade applies the same manifests as a first installation.
         return Ok((world.stage.set()?, Arc::new(Applications::of_upgrade(old, &installed))));
     };
-    let needed = world.stage.completed(&new.relevant(&Roles::of(&new)).set).await?.set;
+
+    let relevant = new.relevant(&Roles::of(&new)).set;
+    let needed = world.stage.completed(&relevant).await?.set;
     needed.teach_secrets(world.stage.evidence().redactor());
     Ok((Arc::new(needed), Arc::new(Applications::of_upgrade(old, &new))))
 }
 
-/// Why a deployment tool would delete the claim of the Redis that is upgraded.
+/// Returns the old manifests with claims for the Compose volumes that the new version takes over.
+/// Each index selects the Redis under test in its version.
+fn with_matching_volumes(
+    old: &ManifestSet,
+    old_index: usize,
+    new: &ManifestSet,
+    new_index: usize,
+) -> ManifestSet {
+    let data_volume = |set: &ManifestSet, index: usize| {
+        Roles::of(set).redis.into_iter().nth(index).map(|redis| redis.data.volume)
+    };
+
+    // An anonymous volume guarantees nothing, unless the new container gets it too.
+    let with_anonymous = keep_anonymous_volumes(old);
+    let is_passed_on = data_volume(&with_anonymous, old_index) == data_volume(new, new_index);
+    let old = if is_passed_on { with_anonymous } else { old.clone() };
+
+    with_claim_names_of(new, old)
+}
+
+/// Replaces the values that were invented for one version with those that the other version has,
+/// and records that as an assumption.
+fn share_known_values(world: &mut World, old: &mut ManifestSet, new: &mut ManifestSet) {
+    let changed_in_new = take_known_values(new, old);
+    let changed_in_old = take_known_values(old, new);
+
+    for key in changed_in_new.into_iter().chain(changed_in_old) {
+        let text = format!(
+            "only one version has the values of {key}: the upgrade assumes that they stay the same"
+        );
+        let assumption = Assumption::harmless(Kind::Invented, key.to_string(), text);
+        assumed::announce(&mut world.stage, assumption);
+    }
+}
+
+/// Turns a violation by the old manifests into a skip, because it says nothing about the new ones.
+fn skip_if_violation(failure: Failure) -> Failure {
+    if !failure.is_violation() {
+        return failure;
+    }
+    failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(Some(Circumstance::OldManifestsDoNotRun))
+}
+
+/// Returns why a deployment tool would delete the volume claim of the upgraded Redis; `None` if the
+/// claim stays or nothing is upgraded.
 pub(super) async fn claim_deletion(world: &World) -> Step<Option<String>> {
     let subject = &world.stage.case.subject;
     let Some(redis) = &world.engine.upgraded else { return Ok(None) };
@@ -133,24 +171,31 @@ pub(super) async fn prepare_upgrade(world: &mut World, run: &Run) -> Step {
     if Arc::ptr_eq(&run.plan.set, &world.stage.set()?) {
         return Ok(());
     }
+
     let objects = deploy::objects_to_apply(world).await?.unwrap_or_default();
-    world.engine.objects = [world.stage.namespaces_in_no_file(&objects).await?, objects].concat();
-    // The clients get past each network policy, so new ones are applied first.
-    let first = world
+    let namespaces = world.stage.namespaces_in_no_file(&objects).await?;
+    world.engine.objects = [namespaces, objects].concat();
+
+    // The test clients must be admitted through each network policy, so new ones are applied first.
+    let policies_and_namespaces = world
         .engine
         .objects
         .iter()
-        .filter(|object| ["Namespace", "NetworkPolicy"].contains(&object.kind()));
+        .filter(|object| ["Namespace", "NetworkPolicy"].contains(&object.kind()))
+        .cloned()
+        .collect();
     let target = world.stage.target().await?;
-    apply_accepted(target.as_ref(), first.cloned().collect()).await?;
+    apply_accepted(target.as_ref(), policies_and_namespaces).await?;
     admit_clients(target.as_ref(), &run.plan.redis.server.id.workload.namespace).await?;
+
     run.next.replace(Some(deploy::plan(world)?));
     Ok(())
 }
 
-/// The run that goes on after an event.
+/// Returns the run that continues after an event. An upgrade leaves a successor, which becomes the
+/// scenario's run. After any other event it is `run` itself.
 pub(super) fn follow(world: &mut World, run: Rc<Run>) -> Rc<Run> {
-    let Some(next) = run.successor.take() else { return run };
-    world.stage.was_applied(&next.plan.applied, &next.plan.objects);
-    Rc::clone(world.engine.run.insert(Rc::from(next)))
+    let Some(successor) = run.successor.take() else { return run };
+    world.stage.was_applied(&successor.plan.applied, &successor.plan.objects);
+    Rc::clone(world.engine.run.insert(Rc::from(successor)))
 }

@@ -1,5 +1,7 @@
-//! Judges all that a scenario has observed by the checks and rules of `verify PATH`, whatever its
-//! steps asked for.
+//! Judges a scenario's whole observation, beyond the checks that its steps make.
+//!
+//! [`warnings_of_run`] applies the checks and rules of `verify PATH` and returns warnings.
+//! [`check_writes`] decides whether a scenario that ended early has lost writes.
 
 use crate::{
     base::assumption::Assumption,
@@ -11,7 +13,7 @@ use crate::{
         check::check,
         observation::{Observation, Shard},
         result::{Symptom, SymptomKind},
-        run::Plan,
+        run::{Plan, Run},
     },
     verdicts::{
         doubt::Doubt,
@@ -21,36 +23,32 @@ use crate::{
 use cucumber::gherkin;
 use std::{sync::Arc, time::Duration};
 
-/// Completes the observation, and returns what it proves or cannot refute. These are warnings: no
-/// step has failed by them.
+/// Completes the observation, and returns the findings that it proves or cannot refute. They are
+/// all warnings, because no step has failed by them.
 pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
-    // The last step of such a scenario is this judgement.
+    // A scenario that is tagged with an event makes this judgement in its last step.
     let is_judged = world.stage.case.tagged_event().is_some();
     if is_judged || world.engine.run.is_none() {
         return Ok(Vec::new());
     }
+
     let run = world.run().await?;
     let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
     Box::pin(run.conclude(!allows_loss)).await?;
     judge::explain_crashes(world, &run).await?;
     let mut observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
-    let mut symptoms = symptoms_of(&mut observation, allows_loss);
+
+    let mut symptoms = find_symptoms(&mut observation, allows_loss);
     symptoms.retain(|symptom| {
         !is_allowed_loss(symptom, allows_loss) && !super::interventions::is_error_of_system(symptom)
     });
-
-    // As in `verify PATH`, what does not matter for the use of this Redis is a hint.
-    let (applications, config) = (world.stage.applications()?, &run.plan.config);
-    let stated =
-        world.stage.stated_use.or_else(|| config.stated_use(&run.plan.redis.server.id.workload));
-    let plan = Plan {
-        usage: Arc::new(applications.usage(&run.plan.redis, stated, !config.all_findings)),
-        ..run.plan.clone()
-    };
+    let plan = plan_with_usage(world, &run)?;
     let rules::Diagnosis { mut findings, race, .. } =
         world.diagnose(&plan, &observation, &symptoms).await;
-    let race = race.filter(|_| !allows_loss && observation.shards.iter().any(has_writes));
+
+    let has_writes_to_keep = !allows_loss && observation.shards.iter().any(has_writes);
+    let race = if has_writes_to_keep { race } else { None };
     if let Some(id) = race {
         world.stage.assumed.add(Assumption::not_asked(
             format!("the other order of the race {id}"),
@@ -60,29 +58,49 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
     findings.retain(|finding| {
         is_proven(finding, observation.stall.is_some()) || race == Some(finding.id.as_str())
     });
+
     // A variant overrides settings on purpose.
     let written = world.stage.written()?.hashes();
-    if world.stage.case.subject.manifests().await.is_ok_and(|own| own.hashes() != written) {
+    let original = world.stage.case.subject.manifests().await;
+    let is_variant = original.is_ok_and(|original| original.hashes() != written);
+    if is_variant {
         findings.retain(|finding| !rules::is_override(finding));
     }
+
     Ok(findings
         .into_iter()
         .map(|finding| Finding { severity: Severity::Warning, events: Vec::new(), ..finding })
         .collect())
 }
 
-/// What became of the writes of a scenario that ended early.
+/// Returns the run's plan with the use of its Redis, such as cache or queue. As in `verify PATH`, a
+/// finding that does not matter for that use is then only a hint.
+fn plan_with_usage(world: &World, run: &Run) -> Step<Plan> {
+    let applications = world.stage.applications()?;
+    let config = &run.plan.config;
+    let redis = &run.plan.redis;
+
+    let stated_use =
+        world.stage.stated_use.or_else(|| config.stated_use(&redis.server.id.workload));
+    let usage = applications.usage(redis, stated_use, !config.all_findings);
+    Ok(Plan { usage: Arc::new(usage), ..run.plan.clone() })
+}
+
+/// The fate of the writes of a scenario that ended early.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Writes {
     Kept,
+    /// The text says how many are lost.
     Lost(String),
     /// They could not be read back after a fault, or only a step that did not run could judge their
     /// loss.
     Unknown(Doubt),
 }
 
-/// A loss that the settings allow counts too if it exceeds the bound of a step that is left, or
-/// `max_loss` for the name of its Redis.
+/// Decides whether a scenario that ended early has lost writes.
+///
+/// A loss that the Redis settings allow counts too if it exceeds the bound of a step that did not
+/// run, or the bound that `max_loss` returns for the name of the Redis workload.
 pub(crate) async fn check_writes(
     world: &World,
     max_loss: impl Fn(&str) -> Option<Duration>,
@@ -91,77 +109,95 @@ pub(crate) async fn check_writes(
         return Writes::Kept;
     };
     let is_event = world.stage.case.tagged_event().is_some();
-    let mut left = ChecksLeft::of(&world.stage.case.scenario.steps, world.step);
-    // The team's code may have more checks than it got to.
-    left.has_unknown |= world.has_inserted_steps();
-    // The check of an event allows what the settings allow.
-    left.has_unknown &= !is_event;
-    left.follows_allowed_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
-    left.tighten(max_loss(&run.plan.redis.server.id.workload.to_string()));
-    if left.follows_allowed_loss && left.bound.is_none() && !left.has_unknown {
+
+    let mut remaining = RemainingChecks::from_steps(&world.stage.case.scenario.steps, world.step);
+    if is_event {
+        // The check of an event allows every loss that the settings allow.
+        remaining.has_unknown = false;
+    } else if world.has_inserted_steps() {
+        // The user's own code may have more checks than it has run.
+        remaining.has_unknown = true;
+    }
+    remaining.follows_allowed_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
+    remaining.tighten(max_loss(&run.plan.redis.server.id.workload.to_string()));
+
+    let may_forbid_loss = remaining.bound.is_some() || remaining.has_unknown;
+    if remaining.follows_allowed_loss && !may_forbid_loss {
         return Writes::Kept;
     }
-    let observed = || writes_of(run.observation.borrow().clone(), &left);
-    let so_far = observed();
+
     // An event reads its writes back itself, and a second reading would replace a loss that is
-    // known.
+    // already known.
+    let so_far = judge_writes(run.observation.borrow().clone(), &remaining);
     if is_event || matches!(so_far, Writes::Lost(_) | Writes::Unknown(Doubt::UnjudgedLoss)) {
         return so_far;
     }
-    let concluded = Box::pin(run.conclude(true)).await;
-    match (observed(), concluded) {
-        (Writes::Kept, Err(error)) => {
-            tracing::debug!(%error, "the writes cannot be read back");
-            Writes::Unknown(Doubt::UnreadAttempt)
-        }
-        (writes, _) => writes,
+
+    let read_back = Box::pin(run.conclude(true)).await;
+    let writes = judge_writes(run.observation.borrow().clone(), &remaining);
+    if writes == Writes::Kept
+        && let Err(error) = read_back
+    {
+        tracing::debug!(%error, "the writes cannot be read back");
+        return Writes::Unknown(Doubt::UnreadAttempt);
     }
+    writes
 }
 
-/// What the checks that did not run say about lost writes.
+/// The demands on lost writes of the checks that did not run.
 #[derive(Default)]
-struct ChecksLeft {
-    /// The shortest time whose writes one of them allows to be lost.
+struct RemainingChecks {
+    /// The strictest bound on the time span of lost writes; `None` if no check sets one.
     bound: Option<Duration>,
-    /// One of them is not known to ignore a loss.
+    /// One of the checks is not known to ignore a loss.
     has_unknown: bool,
-    /// A step that ran has caused or allowed a loss, which cannot be told from a later one.
+    /// A step that ran has caused or allowed a loss, which looks the same as a later loss.
     follows_allowed_loss: bool,
     /// A step that ran may have written data that only these checks can read back.
     follows_own_writes: bool,
 }
 
-impl ChecksLeft {
-    fn of(steps: &[gherkin::Step], first: usize) -> Self {
-        let mut left = Self {
-            follows_own_writes: steps.iter().take(first).any(may_write_own_data),
+impl RemainingChecks {
+    /// Collects the checks from the step at index `first_left` on, except recommendations.
+    fn from_steps(steps: &[gherkin::Step], first_left: usize) -> Self {
+        let mut remaining = Self {
+            follows_own_writes: steps.iter().take(first_left).any(may_write_own_data),
             ..Self::default()
         };
         let required = steps.iter().take_while(|step| !Property::BeginsRecommendations.is_of(step));
+        let checks = required
+            .skip(first_left)
+            .filter(|step| step.ty == gherkin::StepType::Then || !has_function(step));
+
         let mut expects_total_loss = false;
-        for step in required
-            .skip(first)
-            .filter(|step| step.ty == gherkin::StepType::Then || !has_function(step))
-        {
+        for step in checks {
             expects_total_loss |= Property::ChecksWrites.first_argument(step) == Some("all");
-            // That step speaks only of the recorded writes.
-            if expects_total_loss && !left.follows_own_writes {
+            // "All acknowledged writes are lost" covers only the writes of the test clients.
+            if expects_total_loss && !remaining.follows_own_writes {
                 break;
             }
+
             let bound = bound_on_loss(step);
-            left.tighten(bound.filter(|_| !expects_total_loss));
-            left.has_unknown |= bound.is_none()
-                && !Property::IgnoresData.is_of(step)
-                && !Property::OnlyReads.is_of(step);
+            if !expects_total_loss {
+                remaining.tighten(bound);
+            }
+
+            let ignores_loss = Property::IgnoresData.is_of(step) || Property::OnlyReads.is_of(step);
+            if bound.is_none() && !ignores_loss {
+                remaining.has_unknown = true;
+            }
         }
-        left
+        remaining
     }
 
+    /// Keeps the stricter of the current bound and this one.
     fn tighten(&mut self, bound: Option<Duration>) {
-        self.bound = self.bound.into_iter().chain(bound).min();
+        let Some(bound) = bound else { return };
+        self.bound = Some(self.bound.map_or(bound, |current| current.min(bound)));
     }
 }
 
+/// Whether the step may write data that the test clients do not record.
 fn may_write_own_data(step: &gherkin::Step) -> bool {
     use Property::{InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites, StartsRedis};
     let is_known = [StartsRedis, InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites]
@@ -171,80 +207,95 @@ fn may_write_own_data(step: &gherkin::Step) -> bool {
     Property::MayWrite.is_of(step) || !(is_known || is_built_in_check)
 }
 
-/// The time whose writes this step allows to be lost; `None` if it sets no bound.
+/// Returns the time span of writes that this step allows to be lost; `None` if it sets no bound.
 fn bound_on_loss(step: &gherkin::Step) -> Option<Duration> {
     if Property::ChecksWrites.is_of(step) {
         return Some(Duration::ZERO);
     }
-    Some(Property::LimitsLoss.first_argument(step)?.parse::<words::Duration>().ok()?.0)
+    let argument = Property::LimitsLoss.first_argument(step)?;
+    let words::Duration(bound) = argument.parse::<words::Duration>().ok()?;
+    Some(bound)
 }
 
-/// It reads the writes themselves, because a loss that no setting prevents has no symptom.
+/// Describes the loss if it exceeds the bound. This reads the writes themselves, because a loss
+/// that no setting prevents has no symptom.
 fn loss_beyond(observation: &Observation, bound: Duration) -> Option<String> {
-    let (earlier, lost_ms) = observation.loss();
-    if earlier > 0 {
-        return Some(format!("{earlier} acknowledged writes are lost"));
+    let (lost_before_faults, lost_ms) = observation.loss();
+    if lost_before_faults > 0 {
+        Some(format!("{lost_before_faults} acknowledged writes are lost"))
+    } else if Duration::from_millis(lost_ms) > bound {
+        Some(format!("{lost_ms} ms of acknowledged writes are lost"))
+    } else {
+        None
     }
-    (Duration::from_millis(lost_ms) > bound)
-        .then(|| format!("{lost_ms} ms of acknowledged writes are lost"))
 }
 
-fn writes_of(mut observation: Observation, left: &ChecksLeft) -> Writes {
-    let mut losses =
-        symptoms_of(&mut observation, false).into_iter().filter(|symptom| symptom.kind.is_loss());
-    let against_settings =
-        losses.find(|loss| loss.severity == Severity::Error).map(|loss| loss.text);
-    match against_settings.or_else(|| loss_beyond(&observation, left.bound?)) {
-        Some(_) if left.follows_allowed_loss => Writes::Unknown(Doubt::UnjudgedLoss),
-        Some(loss) => Writes::Lost(loss),
-        None if left.has_unknown && loss_beyond(&observation, Duration::ZERO).is_some() => {
-            Writes::Unknown(Doubt::UnjudgedLoss)
+fn judge_writes(mut observation: Observation, remaining: &RemainingChecks) -> Writes {
+    let loss_against_settings = find_symptoms(&mut observation, false)
+        .into_iter()
+        .find(|symptom| symptom.kind.is_loss() && symptom.severity == Severity::Error)
+        .map(|symptom| symptom.text);
+    let forbidden_loss =
+        loss_against_settings.or_else(|| loss_beyond(&observation, remaining.bound?));
+    if let Some(loss) = forbidden_loss {
+        if remaining.follows_allowed_loss {
+            return Writes::Unknown(Doubt::UnjudgedLoss);
         }
-        None if observation
-            .shards
-            .iter()
-            .any(|shard| has_writes(shard) && shard.read_back.is_none()) =>
-        {
-            Writes::Unknown(Doubt::UnreadAttempt)
-        }
-        None if left.has_unknown && left.follows_own_writes => {
-            Writes::Unknown(Doubt::UnreadAttempt)
-        }
-        None => Writes::Kept,
+        return Writes::Lost(loss);
     }
+
+    if remaining.has_unknown && loss_beyond(&observation, Duration::ZERO).is_some() {
+        return Writes::Unknown(Doubt::UnjudgedLoss);
+    }
+
+    let has_unread_shard =
+        observation.shards.iter().any(|shard| has_writes(shard) && shard.read_back.is_none());
+    let has_unread_own_writes = remaining.has_unknown && remaining.follows_own_writes;
+    if has_unread_shard || has_unread_own_writes {
+        return Writes::Unknown(Doubt::UnreadAttempt);
+    }
+    Writes::Kept
 }
 
 fn has_writes(shard: &Shard) -> bool {
     shard.acknowledged > 0 || !shard.writes.is_empty()
 }
 
-fn symptoms_of(observation: &mut Observation, allows_loss: bool) -> Vec<Symptom> {
+/// Returns the symptoms of the observation. If a scenario without an event has lost writes that a
+/// forced deletion must keep, the observation gets that event.
+fn find_symptoms(observation: &mut Observation, allows_loss: bool) -> Vec<Symptom> {
     let mut symptoms = check(observation).symptoms;
-    // A procedure is no event. It may end Redis without grace, so it must keep what a forced
-    // deletion keeps.
-    if observation.event.is_none() && !allows_loss {
-        observation.event = Some(Event::PodForceDeleted);
-        let is_due = |symptom: &Symptom| {
-            matches!(symptom.kind, SymptomKind::Lost { .. }) && symptom.severity == Severity::Error
-        };
-        let losses: Vec<Symptom> = check(observation).symptoms.into_iter().filter(is_due).collect();
-        observation.event = observation.event.filter(|_| !losses.is_empty());
-        symptoms.extend(losses);
+    if observation.event.is_some() || allows_loss {
+        return symptoms;
     }
+
+    // A procedure is not an event. It may end Redis without a grace period, so it must keep the
+    // writes that a forced deletion keeps.
+    observation.event = Some(Event::PodForceDeleted);
+    let mut losses = check(observation).symptoms;
+    losses.retain(|symptom| {
+        matches!(symptom.kind, SymptomKind::Lost { .. }) && symptom.severity == Severity::Error
+    });
+    if losses.is_empty() {
+        observation.event = None;
+    }
+
+    symptoms.extend(losses);
     symptoms
 }
 
-/// Whether it is a loss that the scenario or the settings allow. The checker makes a warning of the
-/// latter.
+/// Whether the symptom is a loss that the scenario or the Redis settings allow. The checker reports
+/// the latter as a warning.
 fn is_allowed_loss(symptom: &Symptom, scenario_allows_loss: bool) -> bool {
     symptom.kind.is_loss() && (scenario_allows_loss || symptom.severity == Severity::Warning)
 }
 
-/// Whether the run has shown it. A stall of the machine may have caused what no rule explains.
+/// Whether the run has proven the finding. One that no rule explains is not proven if the machine
+/// stalled, because the stall may have caused it.
 fn is_proven(finding: &Finding, has_stalled: bool) -> bool {
-    let may_be_ours =
-        finding.severity == Severity::Untested || has_stalled && rules::is_unexplained(finding);
-    finding.basis == Basis::Observed && !finding.is_hint && !may_be_ours
+    let may_be_due_to_stall = has_stalled && rules::is_unexplained(finding);
+    let may_be_due_to_test = finding.severity == Severity::Untested || may_be_due_to_stall;
+    finding.basis == Basis::Observed && !finding.is_hint && !may_be_due_to_test
 }
 
 #[cfg(test)]
@@ -287,8 +338,12 @@ mod tests {
         #[case] seconds: Option<u64>,
         #[case] is_lost: bool,
     ) {
-        let left = ChecksLeft { bound: seconds.map(Duration::from_secs), ..ChecksLeft::default() };
-        let writes = writes_of(Observation { stall: Some("3 s".into()), ..recorded(name) }, &left);
+        let left = RemainingChecks {
+            bound: seconds.map(Duration::from_secs),
+            ..RemainingChecks::default()
+        };
+        let writes =
+            judge_writes(Observation { stall: Some("3 s".into()), ..recorded(name) }, &left);
         assert_eq!(matches!(writes, Writes::Lost(_)), is_lost);
         assert_eq!(writes == Writes::Kept, !is_lost);
     }
@@ -314,8 +369,8 @@ mod tests {
         gherkin::Step::builder().keyword(String::new()).ty(keyword).value(text.into()).build()
     }
 
-    fn checks(texts: &str) -> ChecksLeft {
-        ChecksLeft::of(
+    fn checks(texts: &str) -> RemainingChecks {
+        RemainingChecks::from_steps(
             &Vec::from_iter(texts.split("; ").map(|text| step(gherkin::StepType::Then, text))),
             0,
         )
@@ -334,7 +389,10 @@ mod tests {
             step(gherkin::StepType::Then, "the outage lasts at most 10 seconds"),
         ];
         assert_eq!(
-            writes_of(recorded("control-single.pod-deleted"), &ChecksLeft::of(&steps, stalled)),
+            judge_writes(
+                recorded("control-single.pod-deleted"),
+                &RemainingChecks::from_steps(&steps, stalled)
+            ),
             expected
         );
     }
@@ -354,10 +412,13 @@ mod tests {
         #[case] expected: Writes,
     ) {
         assert_eq!(
-            writes_of(recorded("control-sentinel.master-isolated"), &checks(texts)),
+            judge_writes(recorded("control-sentinel.master-isolated"), &checks(texts)),
             expected
         );
-        assert_eq!(writes_of(recorded("control-single.pod-deleted"), &checks(texts)), Writes::Kept);
+        assert_eq!(
+            judge_writes(recorded("control-single.pod-deleted"), &checks(texts)),
+            Writes::Kept
+        );
     }
 
     #[rstest]
@@ -375,19 +436,22 @@ mod tests {
     ) {
         let texts =
             [r#"Redis answers "SET a 1" with "OK""#, stalled, r#"Redis answers "GET a" with "1""#];
-        let left = ChecksLeft::of(&texts.map(|text| step(gherkin::StepType::Then, text)), 1);
+        let left =
+            RemainingChecks::from_steps(&texts.map(|text| step(gherkin::StepType::Then, text)), 1);
         assert_eq!(
-            writes_of(recorded("control-single.pod-deleted"), &left),
+            judge_writes(recorded("control-single.pod-deleted"), &left),
             Writes::Unknown(Doubt::UnreadAttempt)
         );
     }
 
     #[test]
     fn an_earlier_allowed_loss_does_not_excuse_a_later_one() {
-        let left =
-            ChecksLeft { follows_allowed_loss: true, ..checks("no acknowledged writes are lost") };
+        let left = RemainingChecks {
+            follows_allowed_loss: true,
+            ..checks("no acknowledged writes are lost")
+        };
         assert_eq!(
-            writes_of(recorded("control-sentinel.master-isolated"), &left),
+            judge_writes(recorded("control-sentinel.master-isolated"), &left),
             Writes::Unknown(Doubt::UnjudgedLoss)
         );
     }
@@ -397,7 +461,7 @@ mod tests {
         let mut observation = recorded("control-single.pod-deleted");
         observation.shards[0].read_back = None;
         assert_eq!(
-            writes_of(observation, &ChecksLeft::default()),
+            judge_writes(observation, &RemainingChecks::default()),
             Writes::Unknown(Doubt::UnreadAttempt)
         );
     }

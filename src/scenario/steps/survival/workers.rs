@@ -1,9 +1,12 @@
 //! Steps that start the applications of a Redis, and check that they listen again after a fault.
+//!
+//! A worker listens if it waits in a blocking command such as `BLPOP`, or is subscribed to a
+//! channel. One that does not reconnect after a fault keeps running, but gets no more jobs.
 
 use super::unless_stalled;
 use crate::{
     base::assumption::{Assumption, Kind},
-    manifest::{Index, Object, ObjectKey, Workload},
+    manifest::{Index, ManifestSet, Object, ObjectKey, Workload},
     plan::spec::{Property, declare},
     rules,
     rules::Facts,
@@ -16,7 +19,7 @@ use crate::{
         Event, Fate, Severity,
         check::listening::Listens,
         fault,
-        listening::Listener,
+        listening::{Listener, Listening},
         run::{Goal, Run},
     },
     targets::{Skip, TargetError, apply_accepted},
@@ -25,95 +28,120 @@ use crate::{
 use cucumber::{given, then};
 use std::{collections::BTreeSet, time::Duration};
 
-/// More pods of one Deployment show nothing new.
+/// The maximum number of pods of one Deployment. More would show nothing new.
 const MAX_PODS: u64 = 3;
 
-/// Applies the workers of the run's Redis and what they need.
+/// Applies the workers of the run's Redis and their dependencies. Returns a listener for each
+/// worker.
 async fn start_applications(world: &mut World, run: &Run) -> Step<Vec<Listener>> {
-    let (workers, set) = (world.stage.case.subject.workers().await, world.stage.set()?);
-    let own = || workers.of(&run.plan.redis.server.id.workload);
-    for key in own().flat_map(|worker| &worker.forbidden) {
+    let all_workers = world.stage.case.subject.workers().await;
+    let set = world.stage.set()?;
+    let workers: Vec<_> = all_workers.of(&run.plan.redis.server.id.workload).collect();
+    for key in workers.iter().flat_map(|worker| &worker.forbidden) {
         world.stage.case.subject.remark(format!(
             "{key} was not started, because pods reach the network here: add it to \
              --run-applications"
         ));
     }
-    let applied: BTreeSet<ObjectKey> = world.engine.objects.iter().map(Object::key).collect();
-    let others: Vec<Object> = set
-        .objects
-        .iter()
-        .filter(|one| Workload::of(one).is_none() && !applied.contains(&one.key()))
-        .cloned()
-        .collect();
-    for object in [world.stage.namespaces_in_no_file(&set.objects).await?, others].concat() {
-        apply_application(world, object).await?;
-    }
-    let (needs, mut listeners) =
-        (own().flat_map(|worker| &worker.needs).collect::<BTreeSet<_>>(), Vec::new());
-    for workload in set.workloads().filter(|workload| needs.contains(&workload.object.key())) {
+
+    let already_applied: BTreeSet<ObjectKey> =
+        world.engine.objects.iter().map(Object::key).collect();
+    apply_supporting_objects(world, &set, &already_applied).await?;
+
+    let needed: BTreeSet<&ObjectKey> = workers.iter().flat_map(|worker| &worker.needs).collect();
+    let mut listeners = Vec::new();
+    for workload in set.workloads().filter(|workload| needed.contains(&workload.object.key())) {
         let key = workload.object.key();
-        let refusal = if applied.contains(&key) {
+        let refusal = if already_applied.contains(&key) {
             None
         } else {
             apply_application(world, workload.object.clone()).await?
         };
-        let missing =
-            world.stage.applied()?.without_program.iter().find(|without| without.owner == key).map(
-                |without| {
-                    let remedy = "name a program for it under `images:` in the config file";
-                    format!(
-                        "the image {} is not available: {}",
-                        without.image,
-                        without.reason.as_deref().unwrap_or(remedy)
-                    )
-                },
-            );
-        listeners.extend(
-            own()
-                .any(|worker| worker.key == key)
-                .then(|| Listener::of(&workload, refusal.or(missing))),
-        );
+        let missing_image = describe_missing_image(world, &key)?;
+
+        if workers.iter().any(|worker| worker.key == key) {
+            listeners.push(Listener::of(&workload, refusal.or(missing_image)));
+        }
     }
     Ok(listeners)
 }
 
-/// Returns why it cannot run here. That keeps no other application from being tested.
-async fn apply_application(world: &mut World, mut object: Object) -> Step<Option<String>> {
-    if let Some(pods) = object.json["spec"]["replicas"]
-        .as_u64()
-        .filter(|pods| *pods == 0 || *pods > MAX_PODS && object.kind() == "Deployment")
-    {
-        object.json["spec"]["replicas"] = pods.clamp(1, MAX_PODS).into();
-        let text =
-            format!("{} was scaled from {pods} to {}", object.key(), pods.clamp(1, MAX_PODS));
-        assumed::announce(
-            &mut world.stage,
-            Assumption::harmless(Kind::Invented, object.subject(), text),
-        );
+/// Applies the missing namespaces, and each object that is not a workload and not yet applied.
+async fn apply_supporting_objects(
+    world: &mut World,
+    set: &ManifestSet,
+    already_applied: &BTreeSet<ObjectKey>,
+) -> Step {
+    let objects: Vec<Object> = set
+        .objects
+        .iter()
+        .filter(|object| Workload::of(object).is_none() && !already_applied.contains(&object.key()))
+        .cloned()
+        .collect();
+    let namespaces = world.stage.namespaces_in_no_file(&set.objects).await?;
+
+    for object in [namespaces, objects].concat() {
+        apply_application(world, object).await?;
     }
-    let reason = match apply_accepted(world.stage.target().await?.as_ref(), vec![object.clone()])
-        .await
-    {
+    Ok(())
+}
+
+/// Says which image of the workload is not available; `None` if all of them are.
+fn describe_missing_image(world: &World, workload: &ObjectKey) -> Step<Option<String>> {
+    let applied = world.stage.applied()?;
+    let missing = applied.without_program.iter().find(|container| container.owner == *workload);
+    let Some(missing) = missing else { return Ok(None) };
+
+    let remedy = "name a program for it under `images:` in the config file";
+    let reason = missing.reason.as_deref().unwrap_or(remedy);
+    Ok(Some(format!("the image {} is not available: {reason}", missing.image)))
+}
+
+/// Applies one object of an application. If it cannot run here, returns the reason instead of
+/// failing, so that the other applications are still tested.
+async fn apply_application(world: &mut World, mut object: Object) -> Step<Option<String>> {
+    clamp_replicas(world, &mut object);
+
+    let target = world.stage.target().await?;
+    let reason = match apply_accepted(target.as_ref(), vec![object.clone()]).await {
         Ok((applied, refusals)) => {
             world.stage.remark_on(&applied, &[]);
             world.stage.also_applied(&applied);
-            let records =
+            let assumptions =
                 assumed::of_applied(&world.stage, &applied, std::slice::from_ref(&object));
-            world.stage.assumed.extend(records);
+            world.stage.assumed.extend(assumptions);
             refusals.first().map(|refusal| format!("the API server refuses it: {}", refusal.reason))
         }
-        Err(TargetError::Unsupported(lack)) => Some(lack.to_string()),
+        Err(TargetError::Unsupported(unsupported)) => Some(unsupported.to_string()),
         Err(error) => return Err(error.into()),
     };
-    Ok(reason.inspect(|reason| {
+
+    if let Some(reason) = &reason {
         world.stage.case.subject.remark(format!("{} was left out: {reason}", object.key()));
-    }))
+    }
+    Ok(reason)
 }
 
-/// The workload that a step names.
+/// Scales a workload without replicas up to one, and a large Deployment down to [`MAX_PODS`].
+fn clamp_replicas(world: &mut World, object: &mut Object) {
+    let Some(replicas) = object.json["spec"]["replicas"].as_u64() else { return };
+    let is_too_large = replicas > MAX_PODS && object.kind() == "Deployment";
+    if replicas > 0 && !is_too_large {
+        return;
+    }
+
+    let clamped = replicas.clamp(1, MAX_PODS);
+    object.json["spec"]["replicas"] = clamped.into();
+
+    let text = format!("{} was scaled from {replicas} to {clamped}", object.key());
+    let assumption = Assumption::harmless(Kind::Invented, object.subject(), text);
+    assumed::announce(&mut world.stage, assumption);
+}
+
+/// Returns the workload that a step names.
 fn listener_named(world: &World, name: &str) -> Step<ObjectKey> {
-    // A team knows the names in its manifests. A built-in guarantee runs on any, and means the
-    // workload that runs its example server.
+    // Users know the names in their manifests. A built-in guarantee runs on any manifests, and
+    // means the workload that runs its example server.
     if world.stage.case.is_built_in() {
         let example =
             world.stage.applied()?.fixtures.iter().find(|fixture| fixture.program == name);
@@ -121,25 +149,36 @@ fn listener_named(world: &World, name: &str) -> Step<ObjectKey> {
             .map(|fixture| fixture.owner.clone())
             .ok_or_else(|| Failure::skipped(format!("the example {name} does not run")));
     }
-    Ok(names::workload(world.stage.set()?.as_ref(), name)?.0.object.key())
+
+    let set = world.stage.set()?;
+    let (workload, _) = names::workload(set.as_ref(), name)?;
+    Ok(workload.object.key())
 }
 
-/// Before the first fault, records how the workloads listen that later steps ask about.
+/// Before the first fault, records the listening state of the workloads that later steps check.
 pub(crate) async fn watch_listeners(world: &mut World) -> Step {
     let names = world.stage.case.scenario.steps.arguments(Property::ChecksListener);
     let keys = names.map(|name| listener_named(world, name)).collect::<Step<BTreeSet<_>>>()?;
-    if keys.is_empty() || world.run().await?.observation.borrow().listening.is_some() {
+    if keys.is_empty() {
         return Ok(());
     }
-    let (set, mut listeners) = (world.stage.set()?, Vec::new());
+    let is_recorded = world.run().await?.observation.borrow().listening.is_some();
+    if is_recorded {
+        return Ok(());
+    }
+
+    let set = world.stage.set()?;
+    let mut listeners = Vec::new();
     for workload in set.workloads().filter(|workload| keys.contains(&workload.object.key())) {
         world.stage.has_a_program(&workload.object.key(), workload.object.name())?;
         listeners.push(Listener::of(&workload, None));
     }
-    Ok(Box::pin(world.run().await?.await_listeners(listeners)).await?)
+
+    let run = world.run().await?;
+    Ok(Box::pin(run.await_listeners(listeners)).await?)
 }
 
-/// Waits for Redis, then for the workloads.
+/// Waits until Redis has recovered, and then until the workloads listen again.
 async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Duration>) -> Step {
     if run.observation.borrow().listening.is_none() || world.fault.began().is_none() {
         return Err(Failure::broken(
@@ -147,6 +186,7 @@ async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Durat
              seconds",
         ));
     }
+
     let settling = if run.has_lasting_fault() {
         run.await_masters(None).await?
     } else {
@@ -155,56 +195,68 @@ async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Durat
     if let Some(problem) = settling.problems.first() {
         return Err(Failure::skipped(format!("Redis does not recover: {}", problem.text)));
     }
+
     if world.stage.case.tagged_event().is_some() {
         run.stop_clients().await?;
     }
     Ok(Box::pin(run.await_listeners_again(limit)).await?)
 }
 
-/// Judges one workload, or all.
+/// Judges the watched workloads, or just the one that `only` names.
 fn judge_listeners(world: &mut World, run: &Run, only: Option<&ObjectKey>) -> Step {
-    let (observation, plan) = (run.observation.borrow(), &run.plan);
+    let observation = run.observation.borrow();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
+
+    let plan = &run.plan;
     let index = Index::of(&plan.set);
     let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
-    let (listening, event) =
-        (observation.listening.clone().unwrap_or_default(), world.stage.case.tagged_event());
-    let (mut results, mut findings) = (Vec::new(), Vec::new());
-    for listener in
-        listening.workloads.iter().filter(|listener| only.is_none_or(|key| *key == listener.key()))
-    {
-        results.push(worker_result(world, listener.key().to_string(), listening.check(listener)));
-        findings.extend(rules::of_worker(&facts, &observation, listener));
+    let listening = observation.listening.clone().unwrap_or_default();
+
+    let mut results = Vec::new();
+    let mut findings = Vec::new();
+    for listener in &listening.workloads {
+        let key = listener.key();
+        if only.is_none_or(|only| *only == key) {
+            results.push(worker_result(world, key.to_string(), listening.check(listener)));
+            findings.extend(rules::of_worker(&facts, &observation, listener));
+        }
     }
     if results.is_empty() {
         return Err(Failure::skipped("no such application uses this Redis"));
     }
+
+    let event = world.stage.case.tagged_event();
     for finding in &mut findings {
-        finding.events.extend(event);
-        // A guarantee forbids what the manifests may allow.
-        if event.is_none() && finding.severity == Severity::Warning {
+        if let Some(event) = event {
+            finding.events.push(event);
+        } else if finding.severity == Severity::Warning {
+            // A guarantee forbids even a behaviour that the manifests may allow.
             finding.severity = Severity::Error;
         }
     }
-    let verdict = verdict(&findings).map_err(|failure| unless_stalled(run, failure));
+    let verdict = verdict_for(&findings).map_err(|failure| unless_stalled(run, failure));
+
     let Some(event) = event else {
-        results
-            .iter()
-            .for_each(|result| world.stage.note(format!("{} {}", result.workload, result.listens)));
+        for result in &results {
+            world.stage.note(format!("{} {}", result.workload, result.listens));
+        }
         return verdict.map_err(|failure| failure.with_findings(findings));
     };
+
     let mut row = world.empty_result(event, Fate::NotTried);
-    (row.details.workers, row.details.findings) = (results, findings);
+    row.details.workers = results;
+    row.details.findings = findings;
     world.engine.result = Some(row);
     verdict
 }
 
+/// Returns the result of one workload. The fault is named by the scenario's name up to its dash.
 fn worker_result(world: &World, workload: String, listens: Listens) -> WorkerResult {
     let fault = world.stage.case.scenario.name.split(" — ").next().unwrap_or_default().to_owned();
     WorkerResult { workload, fault, listens }
 }
 
-/// Marks the row of a scenario with applications, and adds why it has no result.
+/// Marks a row as one that tests only workers. If they were not tested, adds the reason.
 pub(super) fn mark_as_of_workers(world: &World, row: &mut Survival, outcome: &Outcome) {
     row.details.only_workers = true;
     match outcome {
@@ -212,23 +264,23 @@ pub(super) fn mark_as_of_workers(world: &World, row: &mut Survival, outcome: &Ou
         Outcome::Unsupported { reason, .. }
         | Outcome::Skipped { reason }
         | Outcome::Broken { message: reason, .. } => {
-            row.details.workers = vec![worker_result(
-                world,
-                "workers".into(),
-                Listens::NotTested { reason: reason.clone() },
-            )];
+            let not_tested = Listens::NotTested { reason: reason.clone() };
+            row.details.workers = vec![worker_result(world, "workers".into(), not_tested)];
         }
         Outcome::Passed | Outcome::Failed { .. } => {}
     }
 }
 
-fn verdict(findings: &[Finding]) -> Step {
+/// Returns the result of the step, which the worst finding decides.
+fn verdict_for(findings: &[Finding]) -> Step {
     let Some(worst) = findings.iter().max_by_key(|finding| finding.severity) else { return Ok(()) };
     let failure = match worst.severity {
         Severity::Warning => return Ok(()),
-        Severity::Untested => Failure::skipped(
-            [std::slice::from_ref(&worst.text), &worst.evidence].concat().join("\n"),
-        ),
+        Severity::Untested => {
+            let mut lines = vec![worst.text.clone()];
+            lines.extend_from_slice(&worst.evidence);
+            Failure::skipped(lines.join("\n"))
+        }
         Severity::Error => Failure::violated(&worst.text),
     };
     Err(failure.standing_at(worst.place.clone()))
@@ -245,6 +297,7 @@ async fn its_applications_run(world: &mut World) -> Step {
     if world.engine.impossible.is_some() {
         return Ok(());
     }
+
     let run = world.run().await?;
     if let Some(problem) = run.observation.borrow().before.problems.first() {
         return Err(Failure::skipped(format!(
@@ -252,37 +305,53 @@ async fn its_applications_run(world: &mut World) -> Step {
             problem.text
         )));
     }
+
     // A worker on the node that is lost would be replaced, and have no connection to lose.
     let loses_node = world.stage.case.injected().any(|event| event == Event::NodeLost);
-    let node = run.victims().first().map(|victim| victim.node.clone()).filter(|_| loses_node);
-    if let Some(node) = &node {
+    let lost_node =
+        if loses_node { run.victims().first().map(|victim| victim.node.clone()) } else { None };
+    if let Some(node) = &lost_node {
         fault::can_break_nodes(run.target()).await?;
         fault::cordon_node(run.target(), node).await?;
     }
+
     let skips_probes = !run.plan.config.real_time
         && world.stage.case.tagged_event().is_some()
         && run.view().members.len() == 1;
     run.target().skip_waits(Skip { probe_delays: skips_probes, ..Skip::default() });
+
     let mut listeners = Box::pin(start_applications(world, &run)).await?;
-    for listener in listeners.iter_mut().filter(|_| loses_node) {
+    if loses_node {
+        exclude_listeners_on_node(&run, &mut listeners, lost_node.as_deref()).await?;
+    }
+    Box::pin(run.await_listeners(listeners)).await?;
+    if let Some(node) = &lost_node {
+        fault::uncordon_node(run.target(), node).await?;
+    }
+
+    let is_testable =
+        run.observation.borrow().listening.as_ref().is_some_and(has_testable_listener);
+    if is_testable { Ok(()) } else { judge_listeners(world, &run, None) }
+}
+
+/// Marks each listener as untestable whose pods all run on the node that will be lost.
+async fn exclude_listeners_on_node(
+    run: &Run,
+    listeners: &mut [Listener],
+    lost_node: Option<&str>,
+) -> Step {
+    for listener in listeners {
         let pods = pods_of(run.target(), &listener.key()).await?;
-        if !pods.is_empty()
-            && pods.iter().all(|pod| pod["spec"]["nodeName"].as_str() == node.as_deref())
-        {
+        let all_on_node = pods.iter().all(|pod| pod["spec"]["nodeName"].as_str() == lost_node);
+        if !pods.is_empty() && all_on_node {
             listener.obstacle = Some("it runs on the node that is lost".into());
         }
     }
-    Box::pin(run.await_listeners(listeners)).await?;
-    if let Some(node) = &node {
-        fault::uncordon_node(run.target(), node).await?;
-    }
-    let is_testable = run
-        .observation
-        .borrow()
-        .listening
-        .iter()
-        .any(|all| all.workloads.iter().any(|one| all.untestable(one).is_none()));
-    if is_testable { Ok(()) } else { judge_listeners(world, &run, None) }
+    Ok(())
+}
+
+fn has_testable_listener(listening: &Listening) -> bool {
+    listening.workloads.iter().any(|listener| listening.untestable(listener).is_none())
 }
 
 declare!(the_workload_listens_again: NeedsApplications, ChecksListener, Names(1, "workload"));
@@ -294,44 +363,41 @@ async fn the_workload_listens_again(
     name: String,
     limit: words::Duration,
 ) -> Step {
-    let (run, key) = (world.run().await?, listener_named(world, &name)?);
-    let is_watched = run
-        .observation
-        .borrow()
-        .listening
-        .iter()
-        .flat_map(|listening| &listening.workloads)
-        .any(|one| one.key() == key);
+    let run = world.run().await?;
+    let key = listener_named(world, &name)?;
+
+    let is_watched = find_listener(run.observation.borrow().listening.as_ref(), &key).is_some();
     if !is_watched && world.fault.began().is_some() && world.has_inserted_steps() {
         return Err(Failure::unforeseen("the When of the first fault"));
     }
+
     watch_listeners_again(world, &run, Some(limit.0)).await?;
     qualify_lone_database(world, &run, &key)?;
     judge_listeners(world, &run, Some(&key))
 }
 
-/// Says so if the workload waits for jobs only in a database for which no other application is
+fn find_listener<'l>(listening: Option<&'l Listening>, key: &ObjectKey) -> Option<&'l Listener> {
+    listening?.workloads.iter().find(|listener| listener.key() == *key)
+}
+
+/// Adds a caveat if the workload waits for jobs only in databases for which no other application is
 /// configured.
 fn qualify_lone_database(world: &mut World, run: &Run, key: &ObjectKey) -> Step {
     let observation = run.observation.borrow();
-    let mut listeners = observation.listening.iter().flat_map(|listening| &listening.workloads);
-    let Some(own) =
-        listeners.find(|listener| listener.key() == *key).map(|listener| &listener.databases)
-    else {
-        return Ok(());
-    };
+    let Some(listener) = find_listener(observation.listening.as_ref(), key) else { return Ok(()) };
 
     let subject = world.stage.set()?.get(key).map(Object::subject).unwrap_or_default();
-    let others = run
-        .plan
-        .usage
-        .connections
-        .iter()
-        .filter(|connection| connection.clients.iter().any(|client| *client != subject));
-    let used: BTreeSet<u64> =
-        others.filter_map(|connection| Some(connection.dial.as_ref()?.database.into())).collect();
-    if let (Some(database), Some(other)) = (own.first(), used.first())
-        && own.is_disjoint(&used)
+    let mut other_databases: BTreeSet<u64> = BTreeSet::new();
+    for connection in &run.plan.usage.connections {
+        let has_other_client = connection.clients.iter().any(|client| *client != subject);
+        if has_other_client && let Some(dial) = &connection.dial {
+            other_databases.insert(dial.database.into());
+        }
+    }
+
+    if let Some(database) = listener.databases.first()
+        && let Some(other) = other_databases.first()
+        && listener.databases.is_disjoint(&other_databases)
     {
         let reason = format!(
             "{subject} waits for jobs in database {database}, and the other applications are \
@@ -349,19 +415,20 @@ async fn every_worker_listens_again(world: &mut World) -> Step {
     if world.engine.impossible.is_some() {
         return Ok(());
     }
+
     let run = world.run().await?;
-    let is_missed = world.stage.case.tagged_event() == Some(Event::Failover)
-        && run
-            .observation
-            .borrow()
-            .faults
-            .iter()
-            .filter_map(|fault| fault.election.as_ref())
-            .all(|election| election.promoted.is_none());
-    if is_missed {
+    let is_failover = world.stage.case.tagged_event() == Some(Event::Failover);
+    if is_failover && !has_promoted_replica(&run) {
         world.engine.impossible = Some("no replica took over".into());
         return Ok(());
     }
+
     watch_listeners_again(world, &run, None).await?;
     judge_listeners(world, &run, None)
+}
+
+fn has_promoted_replica(run: &Run) -> bool {
+    let observation = run.observation.borrow();
+    let mut elections = observation.faults.iter().filter_map(|fault| fault.election.as_ref());
+    elections.any(|election| election.promoted.is_some())
 }

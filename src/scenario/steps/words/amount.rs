@@ -3,8 +3,8 @@
 use super::grammar::unquoted;
 use std::{cmp::Ordering, fmt, str::FromStr};
 
-/// Whose suffixes a number has. `512m` is 512 million for Redis, 512 MiB for Compose, and 0.512 for
-/// Kubernetes.
+/// The tool whose suffixes a number uses. `512m` is 512 million for Redis, 512 MiB for Compose, and
+/// 0.512 for Kubernetes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Units {
     Redis,
@@ -12,70 +12,90 @@ pub(in crate::scenario::steps) enum Units {
     Kubernetes,
 }
 
-/// What a number without a suffix counts.
+/// The unit of a number that has no suffix.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(in crate::scenario::steps) enum Unit {
     /// Seconds if it is compared with a time, and bytes if it is compared with a size.
     Unknown,
-    /// The same, and its name suggests a time, so `5m` are minutes.
+    /// Like `Unknown`, but the name suggests a time, so `5m` means five minutes.
     UnknownTime,
     /// Neither a time nor a size: a count, a ratio or a date.
     Plain,
-    /// So many seconds.
+    /// A time; the unit is this many seconds.
     Time(f64),
-    /// So many bytes.
+    /// A size; the unit is this many bytes.
     Size(f64),
     Percent,
 }
 
 /// A number in seconds, bytes or percent, or a plain one.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Quantity {
+enum ParsedAmount {
     Plain(f64),
     Time(f64),
     Size(f64),
     Percent(f64),
 }
 
-impl Quantity {
-    /// With `is_time`, `5m` are minutes.
-    fn of(text: &str, units: Units, is_time: bool) -> Option<Self> {
-        let (number, suffix) = split(text)?;
+impl ParsedAmount {
+    /// Parses a number with an optional suffix. With `is_time`, `5m` means five minutes.
+    fn parse(text: &str, units: Units, is_time: bool) -> Option<Self> {
+        let (number, suffix) = split_suffix(text)?;
         if let Some(seconds) = seconds(text) {
             return Some(Self::Time(seconds));
         }
-        match (suffix, size(text, units)) {
-            ("%" | "percent", _) => Some(Self::Percent(number)),
-            ("m", _) if is_time => Some(Self::Time(number * 60.0)),
-            // `10k` may count anything.
-            (_, Some(size))
-                if suffix.contains(['b', 'B', 'i'])
-                    || units == Units::Compose && !suffix.is_empty() =>
-            {
-                Some(Self::Size(size))
-            }
-            (_, Some(size)) => Some(Self::Plain(size)),
-            (_, None) => {
-                crate::base::time::duration(text).ok().map(|time| Self::Time(time.as_secs_f64()))
-            }
+        if matches!(suffix, "%" | "percent") {
+            return Some(Self::Percent(number));
+        }
+        if suffix == "m" && is_time {
+            return Some(Self::Time(number * 60.0));
+        }
+
+        let Some(size) = parse_size(text, units) else {
+            // It may be a time in several parts, such as `1m30s`.
+            let time = crate::base::time::duration(text).ok()?;
+            return Some(Self::Time(time.as_secs_f64()));
+        };
+
+        // Outside Compose, `10k` may count anything.
+        let is_compose_size = units == Units::Compose && !suffix.is_empty();
+        let counts_bytes = suffix.contains(['b', 'B', 'i']) || is_compose_size;
+        Some(if counts_bytes { Self::Size(size) } else { Self::Plain(size) })
+    }
+
+    fn number(self) -> f64 {
+        match self {
+            Self::Plain(number)
+            | Self::Time(number)
+            | Self::Size(number)
+            | Self::Percent(number) => number,
         }
     }
 }
 
-fn split(text: &str) -> Option<(f64, &str)> {
+/// Splits a text into its number and its suffix, which may be empty.
+fn split_suffix(text: &str) -> Option<(f64, &str)> {
     let text = text.trim();
-    if let Some(number) = text.parse::<f64>().ok().filter(|number| number.is_finite()) {
+    if let Ok(number) = text.parse::<f64>()
+        && number.is_finite()
+    {
         return Some((number, ""));
     }
-    let (number, unit) =
-        text.split_at(text.find(|letter: char| letter.is_ascii_alphabetic() || letter == '%')?);
-    Some((number.trim().parse().ok()?, unit))
+
+    let suffix_start = text.find(|letter: char| letter.is_ascii_alphabetic() || letter == '%')?;
+    let (number, suffix) = text.split_at(suffix_start);
+    Some((number.trim().parse().ok()?, suffix))
 }
 
-/// A time with its unit.
+/// Whether the text is a number with a suffix.
+fn has_suffix(text: &str) -> bool {
+    split_suffix(text).is_some_and(|(_, suffix)| !suffix.is_empty())
+}
+
+/// Parses a time with its unit, such as `500 ms`, into seconds.
 pub(super) fn seconds(text: &str) -> Option<f64> {
-    let (number, unit) = split(text)?;
-    let factor = match unit {
+    let (number, suffix) = split_suffix(text)?;
+    let factor = match suffix {
         "us" => 1e-6,
         "ms" => 0.001,
         "s" | "sec" | "second" | "seconds" => 1.0,
@@ -87,19 +107,25 @@ pub(super) fn seconds(text: &str) -> Option<f64> {
     Some(number * factor)
 }
 
-/// A plain number or a size.
-fn size(text: &str, units: Units) -> Option<f64> {
-    let (number, unit) = split(text)?;
-    let lower = unit.to_lowercase();
+/// Parses a plain number or a size, and multiplies it by the factor of its suffix.
+fn parse_size(text: &str, units: Units) -> Option<f64> {
+    let (number, suffix) = split_suffix(text)?;
+    let lower = suffix.to_lowercase();
     if ["", "b", "byte", "bytes", "%", "percent"].contains(&lower.as_str()) {
         return Some(number);
     }
-    if (unit, units) == ("m", Units::Kubernetes) {
+    if suffix == "m" && units == Units::Kubernetes {
         return Some(number / 1000.0);
     }
-    let (power, rest) = (1..)
-        .zip(["k", "m", "g", "t"])
-        .find_map(|(power, prefix)| Some((power, lower.strip_prefix(prefix)?)))?;
+
+    let (prefix, rest) = lower.split_at_checked(1)?;
+    let power = match prefix {
+        "k" => 1,
+        "m" => 2,
+        "g" => 3,
+        "t" => 4,
+        _ => return None,
+    };
     match rest {
         "" if units != Units::Compose => Some(number * 1000_f64.powi(power)),
         "" | "b" | "i" | "ib" => Some(number * 1024_f64.powi(power)),
@@ -107,26 +133,33 @@ fn size(text: &str, units: Units) -> Option<f64> {
     }
 }
 
-fn whole(number: f64) -> Option<String> {
-    ((number - number.round()).abs() < 1e-6).then(|| format!("{number:.0}"))
+/// Formats the number without decimals; `None` unless it is a whole number.
+fn format_whole(number: f64) -> Option<String> {
+    const TOLERANCE: f64 = 1e-6;
+    let is_whole = (number - number.round()).abs() < TOLERANCE;
+    is_whole.then(|| format!("{number:.0}"))
 }
 
-fn with_size_suffix(bytes: f64, units: Units) -> Option<String> {
+/// Formats a size with the largest suffix that leaves a whole number.
+fn format_size(bytes: f64, units: Units) -> Option<String> {
     let suffixes =
         if units == Units::Kubernetes { ["Gi", "Mi", "Ki", ""] } else { ["gb", "mb", "kb", ""] };
-    let mut sizes =
-        [3, 2, 1, 0].into_iter().map(|power| bytes / 1024_f64.powi(power)).zip(suffixes);
-    sizes
-        .find(|(number, _)| number.fract() == 0.0)
-        .map(|(number, suffix)| format!("{number:.0}{suffix}"))
+
+    for (power, suffix) in [3, 2, 1, 0].into_iter().zip(suffixes) {
+        let number = bytes / 1024_f64.powi(power);
+        if number.fract() == 0.0 {
+            return Some(format!("{number:.0}{suffix}"));
+        }
+    }
+    None
 }
 
-/// `7.2.4`.
-fn version(text: &str) -> Option<Vec<u64>> {
+/// Parses a version such as `7.2.4`.
+fn parse_version(text: &str) -> Option<Vec<u64>> {
     text.split('.').map(|part| part.parse().ok()).collect()
 }
 
-/// What a step expects: a text in quotes, or a number without them.
+/// The value that a step expects: a text in quotes, or a number without them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) struct Value {
     pub(in crate::scenario::steps) text: String,
@@ -140,7 +173,7 @@ impl FromStr for Value {
         if text.starts_with(['"', '\'']) {
             Ok(Self::text(unquoted(text)))
         } else {
-            Self { text: text.into(), is_number: true }.bound()
+            Self { text: text.into(), is_number: true }.into_number()
         }
     }
 }
@@ -156,35 +189,38 @@ impl Value {
         Self { text, is_number: false }
     }
 
-    /// The same as the end of a range, which must be a number.
-    pub(super) fn bound(self) -> Result<Self, String> {
-        // A kept value is read again once it is known.
-        if self.text.starts_with("${")
-            && self.text.ends_with('}')
-            && self.text[2..].starts_with(char::is_lowercase)
-        {
+    /// Marks the value as a number, as the end of a range must be. Fails if it is not one.
+    pub(super) fn into_number(self) -> Result<Self, String> {
+        // A placeholder such as `${count}` is parsed again once its value is known.
+        let placeholder = self.text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+        if placeholder.is_some_and(|name| name.starts_with(char::is_lowercase)) {
             return Ok(self);
         }
-        if self.is_time()
-            || size(&self.text, Units::Redis).is_some()
-            || version(&self.text).is_some()
-        {
-            return Ok(Self { is_number: true, ..self });
+
+        let is_number = self.is_time()
+            || parse_size(&self.text, Units::Redis).is_some()
+            || parse_version(&self.text).is_some();
+        if !is_number {
+            return Err(format!("{self} is no number; write one such as 3, 8gb or 2 minutes"));
         }
-        Err(format!("{self} is no number; write one such as 3, 8gb or 2 minutes"))
+        Ok(Self { is_number: true, ..self })
     }
 
-    /// Both ends of a range.
+    /// Returns both ends of the range from this value to `high`. Fails unless they are numbers of
+    /// the same kind, in ascending order.
     pub(super) fn up_to(self, high: Self) -> Result<(Self, Self), String> {
-        let (low, high) = (self.bound()?, high.bound()?);
-        if low.text != "0" && (low.has_unit() != high.has_unit() || low.is_time() != high.is_time())
-        {
+        let low = self.into_number()?;
+        let high = high.into_number()?;
+
+        let is_same_kind = low.has_unit() == high.has_unit() && low.is_time() == high.is_time();
+        if low.text != "0" && !is_same_kind {
             return Err(format!("{low} and {high} are not of one kind; give both a unit"));
         }
-        // `500m` to `2` are cores.
-        let is_above =
+
+        // `500m` to `2` descends for Redis, but is a valid range of cores for Kubernetes.
+        let descends =
             |units| high.compare(&low.text, Unit::Size(1.0), units) == Ok(Ordering::Greater);
-        if is_above(Units::Redis) && is_above(Units::Kubernetes) {
+        if descends(Units::Redis) && descends(Units::Kubernetes) {
             return Err(format!("{low} is above {high}; write the lower end first"));
         }
         Ok((low, high))
@@ -194,112 +230,136 @@ impl Value {
         seconds(&self.text).is_some()
     }
 
-    /// `5m` may be minutes or millions.
+    /// Whether the value is a number such as `5m`, which may mean minutes or millions.
     pub(super) fn is_ambiguous(&self) -> bool {
-        self.is_number && split(&self.text).is_some_and(|(_, unit)| unit == "m")
+        self.is_number && split_suffix(&self.text).is_some_and(|(_, suffix)| suffix == "m")
     }
 
     pub(in crate::scenario::steps) fn has_unit(&self) -> bool {
-        split(&self.text).is_some_and(|(_, unit)| !unit.is_empty())
+        has_suffix(&self.text)
     }
 
-    /// The amount as Redis or Kubernetes takes it in a value with this unit. `None` unless that is
-    /// a whole number.
+    /// Formats the amount for a Redis setting or a Kubernetes field that has this unit. `None`
+    /// unless that gives a whole number.
     pub(in crate::scenario::steps) fn spelled(&self, unit: Unit, units: Units) -> Option<String> {
-        match (
-            Quantity::of(&self.text, units, matches!(unit, Unit::Time(_) | Unit::UnknownTime))?,
-            unit,
-        ) {
-            (Quantity::Plain(_) | Quantity::Percent(_), _) if units == Units::Kubernetes => {
+        use ParsedAmount::{Percent, Plain, Size, Time};
+
+        let is_time = matches!(unit, Unit::Time(_) | Unit::UnknownTime);
+        let amount = ParsedAmount::parse(&self.text, units, is_time)?;
+        match (amount, unit) {
+            (Plain(_) | Percent(_), _) if units == Units::Kubernetes => {
                 Some(self.text.replace(' ', "").replace("percent", "%"))
             }
-            (Quantity::Size(bytes), Unit::Size(1.0)) => with_size_suffix(bytes, units),
-            (Quantity::Size(amount), Unit::Size(factor))
-            | (Quantity::Time(amount), Unit::Time(factor)) => whole(amount / factor),
-            (Quantity::Plain(number), _) | (Quantity::Percent(number), Unit::Percent) => {
-                whole(number)
+            (Size(bytes), Unit::Size(1.0)) => format_size(bytes, units),
+            (Size(number), Unit::Size(factor)) | (Time(number), Unit::Time(factor)) => {
+                format_whole(number / factor)
             }
+            (Plain(number), _) | (Percent(number), Unit::Percent) => format_whole(number),
             _ => None,
         }
     }
 
     /// Whether the text is a number, a size, a time or a version.
     pub(in crate::scenario::steps) fn is_amount(text: &str) -> bool {
-        Quantity::of(text, Units::Redis, false).is_some() || version(text).is_some()
+        ParsedAmount::parse(text, Units::Redis, false).is_some() || parse_version(text).is_some()
     }
 
-    /// The unit that [`Self::compare`] assumes for a bare number: `seconds` or `bytes`.
+    /// Returns the unit that [`Self::compare`] has to guess for `actual`: `seconds` or `bytes`.
+    /// `None` if there is nothing to guess.
     pub(in crate::scenario::steps) fn assumed_unit(
         &self,
-        seen: &str,
+        actual: &str,
         unit: Unit,
         units: Units,
     ) -> Option<&'static str> {
-        let is_bare = split(seen).is_some_and(|(_, suffix)| suffix.is_empty());
+        let is_bare = split_suffix(actual).is_some_and(|(_, suffix)| suffix.is_empty());
         if !is_bare || !matches!(unit, Unit::Unknown | Unit::UnknownTime) {
             return None;
         }
 
-        match Quantity::of(&self.text, units, unit == Unit::UnknownTime)? {
-            Quantity::Time(_) => Some("seconds"),
-            Quantity::Size(_) => Some("bytes"),
-            Quantity::Plain(_) | Quantity::Percent(_) => None,
+        match ParsedAmount::parse(&self.text, units, unit == Unit::UnknownTime)? {
+            ParsedAmount::Time(_) => Some("seconds"),
+            ParsedAmount::Size(_) => Some("bytes"),
+            ParsedAmount::Plain(_) | ParsedAmount::Percent(_) => None,
         }
     }
 
-    /// How what was seen stands to this value. The error says why the two cannot be compared, and
-    /// what to write.
+    /// Returns whether `actual` is less than, equal to or greater than this value. `unit` applies
+    /// if `actual` has no suffix. The error says why the two cannot be compared, and what to write.
     pub(in crate::scenario::steps) fn compare(
         &self,
-        seen: &str,
+        actual: &str,
         unit: Unit,
         units: Units,
     ) -> Result<Ordering, &'static str> {
-        use Quantity::{Percent, Plain, Size, Time};
         const NO_NUMBER: &str =
             "it is not a number; compare a field of it or its length, or write the text in quotes";
-        if let (Ok(seen), Ok(wanted)) = (seen.parse::<i128>(), self.text.parse::<i128>()) {
-            return Ok(seen.cmp(&wanted));
+
+        if let Ok(actual) = actual.parse::<i128>()
+            && let Ok(expected) = self.text.parse::<i128>()
+        {
+            return Ok(actual.cmp(&expected));
         }
-        if [seen, &self.text].iter().any(|text| text.matches('.').count() > 1) {
-            let (mut seen, wanted) = version(seen).zip(version(&self.text)).ok_or(NO_NUMBER)?;
-            seen.resize(wanted.len(), 0);
-            return Ok(seen.cmp(&wanted));
+
+        let is_version = |text: &str| text.matches('.').count() > 1;
+        if is_version(actual) || is_version(&self.text) {
+            let mut actual = parse_version(actual).ok_or(NO_NUMBER)?;
+            let expected = parse_version(&self.text).ok_or(NO_NUMBER)?;
+            // Only the expected parts count, so 7.2.4 equals 7.2.
+            actual.resize(expected.len(), 0);
+            return Ok(actual.cmp(&expected));
         }
+
         let is_time = matches!(unit, Unit::Time(_) | Unit::UnknownTime)
             || self.is_time()
-            || seconds(seen).is_some();
-        let has_suffix = split(seen).is_some_and(|(_, suffix)| !suffix.is_empty());
-        let both = Quantity::of(seen, units, is_time)
-            .zip(Quantity::of(&self.text, units, is_time))
-            .ok_or(NO_NUMBER)?;
-        let (seen, wanted) = match (both, unit) {
-            (
-                (Plain(seen) | Size(seen), Plain(wanted))
-                | (Size(seen), Size(wanted))
-                | (Time(seen), Time(wanted)),
-                _,
-            ) => (seen, wanted),
-            ((Percent(seen), Percent(wanted)), _)
-            | ((Plain(seen), Percent(wanted)), Unit::Percent) => (seen, wanted),
-            ((Time(seen) | Percent(seen), Plain(0.0)), _) => (seen, 0.0),
-            // In Kubernetes, a share of the pods is no number of pods.
-            ((Percent(seen), Plain(wanted)), _) if units != Units::Kubernetes => (seen, wanted),
-            ((Plain(seen), Size(wanted)), _) if has_suffix => (seen, wanted),
-            ((Plain(seen), Time(wanted)), Unit::Time(factor))
-            | ((Plain(seen), Size(wanted)), Unit::Size(factor)) => (seen * factor, wanted),
-            ((Plain(seen), Time(wanted) | Size(wanted)), Unit::Unknown | Unit::UnknownTime)
-                if seen >= 0.0 =>
-            {
-                (seen, wanted)
-            }
-            ((Plain(_), _), Unit::Unknown | Unit::UnknownTime | Unit::Plain) => {
-                return Err("it has no known unit; write the number without a unit");
-            }
-            _ => return Err("it has another kind of unit; write the number as the answer has it"),
-        };
+            || seconds(actual).is_some();
+        let actual_amount = ParsedAmount::parse(actual, units, is_time).ok_or(NO_NUMBER)?;
+        let expected = ParsedAmount::parse(&self.text, units, is_time).ok_or(NO_NUMBER)?;
+        let actual = in_unit_of_expected(actual_amount, expected, has_suffix(actual), unit, units)?;
+
         // Rounded, so that 100m equals 0.1.
-        (seen * 1e9).round().partial_cmp(&(wanted * 1e9).round()).ok_or(NO_NUMBER)
+        let rounded = |number: f64| (number * 1e9).round();
+        rounded(actual).partial_cmp(&rounded(expected.number())).ok_or(NO_NUMBER)
+    }
+}
+
+/// Converts the actual amount to the unit of the expected one. Fails if their kinds do not fit.
+fn in_unit_of_expected(
+    actual: ParsedAmount,
+    expected: ParsedAmount,
+    actual_has_suffix: bool,
+    unit: Unit,
+    units: Units,
+) -> Result<f64, &'static str> {
+    use ParsedAmount::{Percent, Plain, Size, Time};
+
+    let number = actual.number();
+    match (actual, expected, unit) {
+        (Plain(_) | Size(_), Plain(_), _)
+        | (Size(_), Size(_), _)
+        | (Time(_), Time(_), _)
+        | (Percent(_), Percent(_), _)
+        | (Plain(_), Percent(_), Unit::Percent) => Ok(number),
+
+        // Zero needs no unit.
+        (Time(_) | Percent(_), Plain(0.0), _) => Ok(number),
+        // In Kubernetes, a share of the pods is not a number of pods.
+        (Percent(_), Plain(_), _) if units != Units::Kubernetes => Ok(number),
+        // A suffix such as the `m` of `48m` has been applied already.
+        (Plain(_), Size(_), _) if actual_has_suffix => Ok(number),
+
+        // A bare number has the unit of its field. If that is unknown, it counts seconds or bytes.
+        (Plain(_), Time(_), Unit::Time(factor)) | (Plain(_), Size(_), Unit::Size(factor)) => {
+            Ok(number * factor)
+        }
+        (Plain(_), Time(_) | Size(_), Unit::Unknown | Unit::UnknownTime) if number >= 0.0 => {
+            Ok(number)
+        }
+
+        (Plain(_), _, Unit::Unknown | Unit::UnknownTime | Unit::Plain) => {
+            Err("it has no known unit; write the number without a unit")
+        }
+        _ => Err("it has another kind of unit; write the number as the answer has it"),
     }
 }
 

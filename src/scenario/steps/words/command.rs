@@ -1,4 +1,7 @@
-//! A Redis command of a step, and what neither its reply nor `COMMAND` tells about it.
+//! Parses the Redis command of a step, and knows the facts about it that neither its reply nor
+//! `COMMAND` gives.
+//!
+//! The tables list command names, separated by spaces. A subcommand is written as `CONFIG|GET`.
 
 use super::{
     command_line::split,
@@ -7,7 +10,7 @@ use super::{
 use crate::base::products::mentions_redis_with;
 use std::{fmt, str::FromStr};
 
-/// What a command belongs to.
+/// The thing that a command acts on, for commands that do not act on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Scope {
     /// It prepares later commands of its connection.
@@ -16,7 +19,7 @@ pub(in crate::scenario::steps) enum Scope {
     Connection,
     /// It counts from the last write of its connection.
     LastWrite,
-    /// `the master` of several shards means each.
+    /// It acts on one server. With several shards, `the master` means each of them.
     Server,
     /// Each shard has an answer of its own.
     Shard,
@@ -43,13 +46,15 @@ const SCOPES: &[(&str, Scope)] = &[
     ("COMMAND ECHO PUBLISH SPUBLISH TIME", Scope::Anywhere),
 ];
 
-/// How a reply is built, where RESP 3 does not tell, or has other JSON pointers than RESP 2.
+/// The structure of a reply, for commands whose RESP 3 reply does not show it, or has other JSON
+/// pointers than the RESP 2 reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Layout {
-    /// Names and values in turn.
+    /// Names and values alternate.
     Pairs,
+    /// A list in no particular order.
     Unordered,
-    /// It holds entries of a stream: an id, then names and values.
+    /// Entries of a stream, each with an id and then names and values.
     Entries,
     /// The item at this position is the answer; the others describe it.
     Record(usize),
@@ -66,21 +71,22 @@ const LAYOUTS: &[(&str, Layout)] = &[
     ("BLPOP BRPOP BZPOPMAX BZPOPMIN", Layout::Record(1)),
 ];
 
-/// The position of the cursor among the words.
+/// The position of the cursor among the words of a command.
 const CURSORS: &[(&str, usize)] = &[("SCAN", 1), ("HSCAN SSCAN ZSCAN", 2)];
+/// Commands whose reply `redis-cli` prints as one item per line.
 const FLAT_LISTS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL HTTL HVALS KEYS LRANGE \
                           MGET ROLE SDIFF SINTER SMEMBERS SMISMEMBER SUNION ZRANGE ZRANGEBYSCORE \
                           ZREVRANGE";
-/// With 0 they say that they did nothing.
+/// Commands that reply 0 if they did nothing.
 const CONDITIONAL: &str =
     "COPY EXPIRE EXPIREAT HSETNX LPUSHX MOVE MSETNX PEXPIRE PEXPIREAT RENAMENX RPUSHX SETNX SMOVE";
-/// Redis names the fields of their replies; an application names those of any other.
+/// Commands whose reply has fields that Redis names. In any other reply, an application names them.
 const REPORTS: &str = "ACL CLIENT CLUSTER CONFIG INFO MEMORY SENTINEL XINFO";
-/// The commands of Redis 8.2 and its Sentinel. A server says "unknown command" to a disabled one as
-/// to a mistyped one.
+/// The commands of Redis 8.2 and its Sentinel. The list is needed because a server replies "unknown
+/// command" to both a disabled command and a mistyped one.
 const NAMES: &str = include_str!("command_names.txt");
 
-/// At least one word.
+/// A Redis command with its arguments. It has at least one word.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) struct Command(Vec<Vec<u8>>);
 
@@ -88,16 +94,16 @@ impl FromStr for Command {
     type Err = String;
 
     fn from_str(line: &str) -> Result<Self, String> {
-        let command =
-            Self(split(line).map_err(|remedy| format!("{line:?} is not a command; {remedy}"))?);
-        if command.0.is_empty() {
+        let words = split(line).map_err(|remedy| format!("{line:?} is not a command; {remedy}"))?;
+        if words.is_empty() {
             return Err("the command is empty; write one such as \"PING\"".into());
         }
+
+        let command = Self(words);
         if command.scope() == Some(Scope::Prelude) {
-            Err(command.does_not_last())
-        } else {
-            Ok(command)
+            return Err(command.does_not_last());
         }
+        Ok(command)
     }
 }
 
@@ -107,8 +113,9 @@ impl fmt::Display for Command {
     }
 }
 
-/// The script without its redirections of standard error, and with one word for each `$(…)`.
-fn simplified(script: &str) -> String {
+/// Removes the redirections of standard error from a script, and replaces each `$(…)` with one
+/// word.
+fn simplify_script(script: &str) -> String {
     let mut script =
         script.replace("2>/dev/null", "").replace("2> /dev/null", "").replace("2>&1", "");
     while let Some(start) = script.rfind("$(") {
@@ -119,24 +126,31 @@ fn simplified(script: &str) -> String {
 }
 
 impl Command {
-    /// The command of a script that is one call of `redis-cli`.
+    /// Returns the command of a script that is a single call of `redis-cli` with its default
+    /// output. `None` for any other script.
     pub(in crate::scenario::steps) fn of_script(script: &str) -> Option<Self> {
         if ["--no-raw", "--csv", "--json", "--scan"].iter().any(|flag| script.contains(flag)) {
             return None;
         }
-        let script = simplified(script);
-        let words =
-            shlex::split(&script).filter(|_| !script.contains(['|', ';', '&', '>', '(']))?;
-        let words = words
+
+        let script = simplify_script(script);
+        let has_shell_operator = script.contains(['|', ';', '&', '>', '(']);
+        if has_shell_operator {
+            return None;
+        }
+
+        let words: Vec<Vec<u8>> = shlex::split(&script)?
             .into_iter()
             .skip_while(|word| !Self::has_cli(word))
-            .skip_while(|word| !Self::is_name(word));
-        Some(Self(words.map(String::into_bytes).collect())).filter(|command| !command.0.is_empty())
+            .skip_while(|word| !Self::is_name(word))
+            .map(String::into_bytes)
+            .collect();
+        if words.is_empty() { None } else { Some(Self(words)) }
     }
 
-    /// The same for the last command of a script.
+    /// Like [`Self::of_script`], for the last shell command of a script.
     pub(in crate::scenario::steps) fn last_of_script(script: &str) -> Option<Self> {
-        Self::of_script(simplified(script).rsplit([';', '&']).next()?)
+        Self::of_script(simplify_script(script).rsplit([';', '&']).next()?)
     }
 
     /// Whether the script names `redis-cli` or the like.
@@ -157,7 +171,7 @@ impl Command {
         self.0.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect()
     }
 
-    /// In capitals; empty beyond the last word.
+    /// Returns the word at this index in upper case; empty beyond the last word.
     fn word(&self, index: usize) -> String {
         self.0
             .get(index)
@@ -169,37 +183,40 @@ impl Command {
         self.word(0)
     }
 
-    /// `CONFIG|GET`.
+    /// Returns the first two words as the tables write them, such as `CONFIG|GET`.
     fn with_subcommand(&self) -> String {
         format!("{}|{}", self.word(0), self.word(1))
     }
 
-    /// Whether it is one of these commands or subcommands, which have spaces between them.
+    /// Whether the command is in this space-separated list of commands and subcommands.
     pub(in crate::scenario::steps) fn is(&self, names: &str) -> bool {
         is_among(names, &self.name()) || is_among(names, &self.with_subcommand())
     }
 
+    /// Whether one of these space-separated options is among the words after the second argument.
     pub(in crate::scenario::steps) fn has_option(&self, options: &str) -> bool {
         (3..self.0.len()).any(|index| is_among(options, &self.word(index)))
     }
 
-    fn row<T: Copy>(&self, table: &[(&str, T)]) -> Option<T> {
+    /// Looks the command up in a table, first with its subcommand and then without.
+    fn look_up<T: Copy>(&self, table: &[(&str, T)]) -> Option<T> {
         row_of(table, &self.with_subcommand()).or_else(|| row_of(table, &self.name()))
     }
 
+    /// Returns a copy in which `text` replaces the placeholder, except in words that are not UTF-8.
     pub(in crate::scenario::steps) fn replacing(&self, placeholder: &str, text: &str) -> Self {
-        let replaced = |word: &Vec<u8>| {
-            str::from_utf8(word)
-                .map_or_else(|_| word.clone(), |word| word.replace(placeholder, text).into())
-        };
-        Self(self.0.iter().map(replaced).collect())
+        let words = self.0.iter().map(|bytes| match str::from_utf8(bytes) {
+            Ok(word) => word.replace(placeholder, text).into_bytes(),
+            Err(_) => bytes.clone(),
+        });
+        Self(words.collect())
     }
 
     pub(in crate::scenario::steps) fn scope(&self) -> Option<Scope> {
-        self.row(SCOPES)
+        self.look_up(SCOPES)
     }
 
-    /// Why a command that changes its connection is refused.
+    /// Returns the error message for a command that changes only its own connection.
     pub(in crate::scenario::steps) fn does_not_last(&self) -> String {
         format!(
             "{} would not last until the next step; write `in database 1` or `with the password \
@@ -215,10 +232,11 @@ impl Command {
         } else if self.has_option("NOVALUES NOSCORES") {
             Some(Layout::Unordered)
         } else {
-            self.row(LAYOUTS)
+            self.look_up(LAYOUTS)
         }
     }
 
+    /// Whether the command belongs to a Redis module, as `JSON.GET` does.
     pub(in crate::scenario::steps) fn is_of_module(&self) -> bool {
         self.name().contains('.')
     }
@@ -228,15 +246,16 @@ impl Command {
         self.layout().is_none() && !self.is_of_module()
     }
 
-    /// The position of its cursor, if its reply is a page.
+    /// Returns the position of the cursor among the words; `None` unless the reply is paged.
     pub(in crate::scenario::steps) fn cursor(&self) -> Option<usize> {
-        self.row(CURSORS)
+        self.look_up(CURSORS)
     }
 
     pub(in crate::scenario::steps) fn begins_at_first_page(&self) -> bool {
         self.cursor().is_some_and(|cursor| self.word(cursor) == "0")
     }
 
+    /// Whether Redis itself names the fields of the reply.
     pub(in crate::scenario::steps) fn is_report(&self) -> bool {
         self.is(REPORTS)
     }
@@ -246,7 +265,8 @@ impl Command {
         self.is(FLAT_LISTS)
     }
 
-    /// The key, if the reply is empty only when the key holds nothing.
+    /// Returns the key if the command lists its contents in such a way that the reply is empty only
+    /// for an empty key.
     pub(in crate::scenario::steps) fn listed_key(&self) -> Option<String> {
         let is_listing = self
             .is("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN")
@@ -255,47 +275,70 @@ impl Command {
         let has_all_scores = self.is("ZRANGE ZRANGEBYSCORE")
             && is_among("-INF 0", &self.word(2))
             && is_among("+INF INF", &self.word(3));
-        self.words().into_iter().nth(1).filter(|_| is_listing && is_from_start || has_all_scores)
+
+        if (is_listing && is_from_start) || has_all_scores {
+            self.words().into_iter().nth(1)
+        } else {
+            None
+        }
     }
 
     /// Whether the length of its reply is the same for any number of entries.
     pub(in crate::scenario::steps) fn has_envelope(&self) -> bool {
-        self.is("XAUTOCLAIM XREAD XREADGROUP") || self.is("XPENDING") && self.0.len() == 3
+        let is_pending_summary = self.is("XPENDING") && self.0.len() == 3;
+        self.is("XAUTOCLAIM XREAD XREADGROUP") || is_pending_summary
     }
 
-    /// Whether this reply is no error, and yet says that the command did not get what it asked for.
+    /// Whether this reply, although not an error, says that the command did not achieve its aim.
     pub(in crate::scenario::steps) fn is_declined_by(&self, reply: &str) -> bool {
         if self.scope() == Some(Scope::LastWrite) {
-            return reply
-                .split_whitespace()
-                .zip(1..)
-                .any(|(got, index)| got.parse::<u64>().ok() < self.word(index).parse().ok());
+            return self.has_too_few_acknowledgements(reply);
         }
         if self.is("SET ACL|DRYRUN") {
-            return reply != "OK" && !(self.is("SET") && self.has_option("GET"));
+            let returns_old_value = self.is("SET") && self.has_option("GET");
+            return reply != "OK" && !returns_old_value;
         }
         self.is(CONDITIONAL) && reply == "0"
     }
 
-    /// The setting, if it is a `CONFIG GET` for exactly one.
-    pub(in crate::scenario::steps) fn setting(&self) -> Option<String> {
-        let is_for_one = self.is("CONFIG|GET") && self.0.len() == 3;
-        is_for_one
-            .then(|| self.word(2).to_lowercase())
-            .filter(|name| !name.contains(['*', '?', '[']))
+    /// Whether a count in the reply to `WAIT` or `WAITAOF` is below the argument that asked for it.
+    fn has_too_few_acknowledgements(&self, reply: &str) -> bool {
+        for (index, count) in reply.split_whitespace().enumerate() {
+            let reached = count.parse::<u64>().ok();
+            let requested = self.word(index + 1).parse::<u64>().ok();
+            if reached < requested {
+                return true;
+            }
+        }
+        false
     }
 
-    /// Of its reply, or of each item of it.
+    /// Returns the name of the setting if the command is a `CONFIG GET` for exactly one.
+    pub(in crate::scenario::steps) fn setting(&self) -> Option<String> {
+        if !self.is("CONFIG|GET") || self.0.len() != 3 {
+            return None;
+        }
+
+        let name = self.word(2).to_lowercase();
+        let is_pattern = name.contains(['*', '?', '[']);
+        if is_pattern { None } else { Some(name) }
+    }
+
+    /// Returns how to interpret the reply, or each item of it.
     pub(in crate::scenario::steps) fn meaning(&self) -> Meaning {
         if let Some(setting) = self.setting() {
             return Meaning::of_setting(&setting);
         }
         if self.is("EXISTS TOUCH") && self.0.len() > 2 {
-            return Meaning { nothing: Nothing::Below(self.0.len() - 1), ..Meaning::UNKNOWN };
+            let key_count = self.0.len() - 1;
+            return Meaning { nothing: Nothing::Below(key_count), ..Meaning::UNKNOWN };
         }
-        if let ("HGET", [_, _, field]) = (self.name().as_str(), &self.words()[..]) {
+        if self.name() == "HGET"
+            && let [_, _, field] = self.words().as_slice()
+        {
             return Meaning::of_field(field);
         }
+
         Meaning::of_command(&self.with_subcommand())
             .or_else(|| Meaning::of_command(&self.name()))
             .unwrap_or(Meaning::UNKNOWN)

@@ -1,59 +1,81 @@
 //! Splits a line into the arguments of a Redis command, as `redis-cli` does at its prompt.
 
-/// The error says what is wrong with the quotes.
+const BELL: u8 = 7;
+const BACKSPACE: u8 = 8;
+
+/// Returns the arguments in the line. The error says what is wrong with the quotes.
 pub(super) fn split(line: &str) -> Result<Vec<Vec<u8>>, &'static str> {
     let mut words = Vec::new();
     let mut rest = line.as_bytes().trim_ascii_start();
+
     while !rest.is_empty() {
-        let end = rest
+        // A word is unquoted text, then quoted text. Either may be missing.
+        let unquoted_end = rest
             .iter()
             .position(|byte| byte.is_ascii_whitespace() || b"\"'".contains(byte))
             .unwrap_or(rest.len());
-        let mut word = rest[..end].to_vec();
-        rest = &rest[end..];
+        let mut word = rest[..unquoted_end].to_vec();
+        rest = &rest[unquoted_end..];
         if let [quote @ (b'"' | b'\''), inside @ ..] = rest {
-            rest = quoted(*quote, inside, &mut word)?;
+            rest = read_quoted(*quote, inside, &mut word)?;
         }
+
         words.push(word);
         rest = rest.trim_ascii_start();
     }
     Ok(words)
 }
 
-/// Reads up to the closing quote, and returns what follows it.
-fn quoted<'l>(quote: u8, mut rest: &'l [u8], word: &mut Vec<u8>) -> Result<&'l [u8], &'static str> {
+/// Appends the text up to the closing quote to `word`, and returns the text after that quote.
+fn read_quoted<'l>(
+    quote: u8,
+    mut rest: &'l [u8],
+    word: &mut Vec<u8>,
+) -> Result<&'l [u8], &'static str> {
     loop {
-        let (byte, taken) = match rest {
+        let (byte, length) = match rest {
             [] => return Err("close its quotes"),
             [first, next, ..] if *first == quote && !next.is_ascii_whitespace() => {
                 return Err("a closing quote must end its argument; put an argument with quotes, \
                             such as JSON, in single quotes");
             }
             [first, after @ ..] if *first == quote => return Ok(after),
-            [b'\\', letter, after @ ..] if quote == b'"' => escaped(*letter, after),
+            [b'\\', letter, after @ ..] if quote == b'"' => decode_escape(*letter, after),
+            // The only escape within single quotes.
             [b'\\', b'\'', ..] => (b'\'', 2),
             [first, ..] => (*first, 1),
         };
         word.push(byte);
-        rest = &rest[taken..];
+        rest = &rest[length..];
     }
 }
 
-/// The byte that an escape stands for, and the length of the escape.
-fn escaped(letter: u8, after: &[u8]) -> (u8, usize) {
-    let digits = after.get(..2).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-    match (
-        letter,
-        digits.and_then(|digits| u8::from_str_radix(&String::from_utf8_lossy(digits), 16).ok()),
-    ) {
-        (b'x', Some(byte)) => (byte, 4),
-        (b'n', _) => (b'\n', 2),
-        (b'r', _) => (b'\r', 2),
-        (b't', _) => (b'\t', 2),
-        (b'b', _) => (8, 2),
-        (b'a', _) => (7, 2),
-        _ => (letter, 2),
+/// Returns the byte that an escape stands for, and the length of the escape with its backslash.
+fn decode_escape(letter: u8, after: &[u8]) -> (u8, usize) {
+    if letter == b'x'
+        && let Some(byte) = leading_hex_byte(after)
+    {
+        return (byte, 4);
     }
+
+    let byte = match letter {
+        b'n' => b'\n',
+        b'r' => b'\r',
+        b't' => b'\t',
+        b'b' => BACKSPACE,
+        b'a' => BELL,
+        _ => letter,
+    };
+    (byte, 2)
+}
+
+/// Parses the first two bytes as hexadecimal digits.
+fn leading_hex_byte(text: &[u8]) -> Option<u8> {
+    let digits = text.get(..2)?;
+    if !digits.iter().all(u8::is_ascii_hexdigit) {
+        return None;
+    }
+    u8::from_str_radix(&String::from_utf8_lossy(digits), 16).ok()
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
-//! Parameters that have several forms, such as `each Redis` and `the Service {string}`. One table
-//! gives the pattern, the parser and the help.
+//! Matches step texts against parameter types that have several forms.
+//!
+//! A form is a Cucumber expression, such as `each Redis` or `the Service {string}`, and may contain
+//! other parameters. One table of types gives the regular expressions, the parsers and the help
+//! text.
 
 use cucumber::codegen::Regex;
 use std::{
@@ -9,21 +12,21 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// A type of parameter.
+/// A type of step parameter, such as `{addressee}`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Type {
     pub(crate) name: &'static str,
-    /// Cucumber expressions; an empty one makes the parameter optional. A type without forms has a
-    /// `pattern`.
+    /// The Cucumber expressions that the type accepts. An empty one makes the parameter optional.
     pub(crate) forms: &'static [&'static str],
-    /// The forms whose string names something, each with its kind, such as `Service`.
+    /// The forms whose string is a name, each with the kind of thing it names, such as `Service`.
     pub(super) named: &'static [(&'static str, &'static str)],
+    /// The regular expression of a type without forms.
     pub(super) pattern: &'static str,
-    /// Says what is wrong with a text that matches.
+    /// Checks a text that matches the type. The error says what is wrong with it.
     pub(super) validate: fn(&str) -> Result<(), String>,
 }
 
-/// Verbs that agree with their subject.
+/// Verbs that agree with their subject, each with a pattern for its singular and plural.
 const VERBS: [(&str, &str); 5] = [
     ("is", "(?:is|are)"),
     ("has", "(?:has|have)"),
@@ -32,7 +35,7 @@ const VERBS: [(&str, &str); 5] = [
     ("matches", "match(?:es)?"),
 ];
 
-/// The types that steps may use.
+/// The parameter types that steps may use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grammar(pub(crate) &'static [Type]);
 
@@ -41,139 +44,156 @@ impl Grammar {
         self.0.iter().find(|kind| kind.name == name)
     }
 
-    /// The regular expression of a type. It has no capture group.
+    /// Returns the regular expression of a type. It has no capture group.
     pub(crate) fn pattern(self, kind: &Type) -> String {
         if kind.forms.is_empty() {
             return kind.pattern.to_owned();
         }
-        kind.forms.iter().map(|form| self.translated(form, "?:")).collect::<Vec<_>>().join("|")
+        kind.forms.iter().map(|form| self.translate(form, "?:")).collect::<Vec<_>>().join("|")
     }
 
-    fn translated(self, expression: &str, group: &str) -> String {
-        let piece = |(text, parameter): (&str, Option<&str>)| {
-            let words = text.split(' ').map(|word| {
-                VERBS.iter().find(|(verb, _)| *verb == word).map_or(word, |(_, both)| *both)
-            });
-            let parameter = parameter
-                .and_then(|name| self.find(name))
-                .map(|kind| format!("({group}{})", self.pattern(kind)));
-            words.collect::<Vec<_>>().join(" ") + &parameter.unwrap_or_default()
-        };
-        pieces(expression).map(piece).collect()
+    /// Translates a Cucumber expression to a regular expression with one group per parameter. The
+    /// groups capture if `group_prefix` is empty, and do not if it is `?:`.
+    fn translate(self, expression: &str, group_prefix: &str) -> String {
+        let mut regex = String::new();
+        for piece in split_expression(expression) {
+            let words: Vec<&str> = piece.text.split(' ').map(word_pattern).collect();
+            regex.push_str(&words.join(" "));
+
+            if let Some(kind) = piece.parameter.and_then(|name| self.find(name)) {
+                regex.push_str(&format!("({group_prefix}{})", self.pattern(kind)));
+            }
+        }
+        regex
     }
 
-    /// The text of each parameter, if the text is of this expression.
+    /// Returns the text of each parameter; `None` if the text does not match the expression.
     fn arguments<'t>(self, expression: &str, text: &'t str) -> Option<Vec<&'t str>> {
         static COMPILED: Mutex<BTreeMap<String, Regex>> = Mutex::new(BTreeMap::new());
-        if !expression.contains('{') && !expression.contains(' ') {
+
+        let is_single_word = !expression.contains('{') && !expression.contains(' ');
+        if is_single_word {
             return (expression == text).then(Vec::new);
         }
+
         let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
         if !compiled.contains_key(expression) {
-            compiled.insert(
-                expression.to_owned(),
-                Regex::new(&format!("^{}$", self.translated(expression, ""))).ok()?,
-            );
+            let regex = Regex::new(&format!("^{}$", self.translate(expression, ""))).ok()?;
+            compiled.insert(expression.to_owned(), regex);
         }
-        Some(
-            compiled[expression]
-                .captures(text)?
-                .iter()
-                .skip(1)
-                .map(|group| group.map_or("", |group| group.as_str()))
-                .collect(),
-        )
+
+        // The first group is the whole match.
+        let captures = compiled[expression].captures(text)?;
+        let groups = captures.iter().skip(1);
+        Some(groups.map(|group| group.map_or("", |group| group.as_str())).collect())
     }
 
-    /// The parameters of the text, if it has this form.
+    /// Returns a reader for the arguments in the text; `None` if the text does not have this form.
     pub(super) fn read<'t>(self, form: &str, text: &'t str) -> Option<Arguments<'t>> {
         self.arguments(form, text).map(|arguments| Arguments(arguments.into_iter()))
     }
 
-    /// Each `{string}` within the form of a parameter, with the kind that it names. Fails if any
-    /// parameter of the text is not valid.
+    /// Returns each `{string}` that is nested in the form of a parameter, after the kind of thing
+    /// that it names, if any. Fails if any parameter of the text is not valid.
     pub(crate) fn strings_in_forms(
         self,
         expression: &str,
         text: &str,
     ) -> Result<Vec<(Option<&'static str>, String)>, String> {
-        let mut found = Vec::new();
-        for (name, argument) in self.parameters(expression, text) {
-            let Some(kind) = self.find(name) else { continue };
+        let mut strings = Vec::new();
+        for (type_name, argument) in self.parameters(expression, text) {
+            let Some(kind) = self.find(type_name) else { continue };
             (kind.validate)(argument)?;
-            let Some(form) =
-                kind.forms.iter().find(|form| self.arguments(form, argument).is_some())
-            else {
-                continue;
-            };
-            let named =
-                kind.named.iter().find(|(naming, _)| naming == form).map(|(_, named)| *named);
-            let strings = self.parameters(form, argument).filter(|(name, _)| *name == "string");
-            found.extend(strings.map(|(_, string)| (named, unquoted(string))));
-            found.extend(self.strings_in_forms(form, argument)?);
+
+            let form = kind.forms.iter().find(|form| self.arguments(form, argument).is_some());
+            let Some(form) = form else { continue };
+            let naming = kind.named.iter().find(|(naming_form, _)| naming_form == form);
+            let named_kind = naming.map(|(_, named_kind)| *named_kind);
+
+            for (inner_type, inner_argument) in self.parameters(form, argument) {
+                if inner_type == "string" {
+                    strings.push((named_kind, unquoted(inner_argument)));
+                }
+            }
+            strings.extend(self.strings_in_forms(form, argument)?);
         }
-        Ok(found)
+        Ok(strings)
     }
 
-    /// The type and the text of each parameter.
+    /// Returns the type name and the text of each parameter.
     fn parameters<'t>(
         self,
         expression: &'t str,
         text: &'t str,
     ) -> impl Iterator<Item = (&'t str, &'t str)> {
-        pieces(expression)
-            .filter_map(|(_, name)| name)
-            .zip(self.arguments(expression, text).unwrap_or_default())
+        let type_names = split_expression(expression).filter_map(|piece| piece.parameter);
+        type_names.zip(self.arguments(expression, text).unwrap_or_default())
     }
 
-    /// The expression with a form in place of each parameter that has forms. `choose` gets the
-    /// parameter's number and its forms.
+    /// Replaces each parameter that has forms with one of them. `choose` gets the parameter's index
+    /// among those with forms, and its forms.
     pub(crate) fn spelled(
         self,
         expression: &str,
         mut choose: impl FnMut(usize, &[&'static str]) -> &'static str,
     ) -> String {
-        let (mut text, mut number) = (String::new(), 0);
-        for (before, name) in pieces(expression) {
-            text.push_str(before);
-            let Some(name) = name else { continue };
-            match self.find(name).filter(|kind| !kind.forms.is_empty()) {
-                Some(kind) => {
-                    text.push_str(choose(number, kind.forms));
-                    number += 1;
+        let mut expanded = String::new();
+        let mut index = 0;
+        for piece in split_expression(expression) {
+            expanded.push_str(piece.text);
+            let Some(name) = piece.parameter else { continue };
+
+            match self.find(name) {
+                Some(kind) if !kind.forms.is_empty() => {
+                    expanded.push_str(choose(index, kind.forms));
+                    index += 1;
                 }
-                None => text.extend(["{", name, "}"]),
+                _ => expanded.extend(["{", name, "}"]),
             }
         }
-        text
+        expanded
     }
 
-    /// The forms of each parameter that has forms.
+    /// Returns the forms of each parameter that has forms.
     pub(crate) fn choices(self, expression: &str) -> Vec<&'static [&'static str]> {
-        pieces(expression)
-            .filter_map(|(_, name)| Some(self.find(name?)?.forms))
+        split_expression(expression)
+            .filter_map(|piece| self.find(piece.parameter?))
+            .map(|kind| kind.forms)
             .filter(|forms| !forms.is_empty())
             .collect()
     }
 }
 
-/// Each plain text of an expression, with the name of the parameter after it.
-fn pieces(expression: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
-    expression
-        .split('}')
-        .map(|piece| piece.split_once('{').map_or((piece, None), |(text, name)| (text, Some(name))))
+/// A run of plain text in a Cucumber expression, and the parameter that follows it.
+struct ExpressionPiece<'e> {
+    text: &'e str,
+    /// The name of the parameter's type; `None` at the end of the expression.
+    parameter: Option<&'e str>,
 }
 
-/// A `{string}` of a step, in which `\"` is a quote.
+fn split_expression(expression: &str) -> impl Iterator<Item = ExpressionPiece<'_>> {
+    expression.split('}').map(|piece| match piece.split_once('{') {
+        Some((text, name)) => ExpressionPiece { text, parameter: Some(name) },
+        None => ExpressionPiece { text: piece, parameter: None },
+    })
+}
+
+/// Returns the pattern for one word of an expression. That of a verb also matches its plural.
+fn word_pattern(word: &str) -> &str {
+    VERBS.iter().find(|(verb, _)| *verb == word).map_or(word, |(_, pattern)| *pattern)
+}
+
+/// Replaces each `\"` in a `{string}` of a step with a quote.
 pub(crate) fn unescaped(text: &str) -> String {
     text.replace("\\\"", "\"")
 }
 
+/// Removes the quotes around a `{string}`, and unescapes it.
 pub(super) fn unquoted(text: &str) -> String {
     unescaped(text.get(1..text.len().saturating_sub(1)).unwrap_or_default())
 }
 
-/// The parameters of a form, in their order.
+/// The arguments of a form, in their order. Each method consumes the next one.
 #[derive(Debug)]
 pub(super) struct Arguments<'t>(std::vec::IntoIter<&'t str>);
 
@@ -186,12 +206,12 @@ impl Arguments<'_> {
         self.0.next().unwrap_or_default().parse().map_err(|error: T::Err| error.to_string())
     }
 
-    /// A whole number within these limits.
-    pub(super) fn count(&mut self, least: usize, most: usize) -> Result<usize, String> {
+    /// Parses a whole number from `min` to `max`.
+    pub(super) fn count(&mut self, min: usize, max: usize) -> Result<usize, String> {
         let text = self.0.next().unwrap_or_default();
         text.parse()
             .ok()
-            .filter(|count| (least..=most).contains(count))
-            .ok_or_else(|| format!("{text} is out of range; write {least} to {most}"))
+            .filter(|count| (min..=max).contains(count))
+            .ok_or_else(|| format!("{text} is out of range; write {min} to {max}"))
     }
 }

@@ -1,34 +1,38 @@
-//! What the values of a command, a setting or a field mean: their unit, their "nothing" and their
-//! special values.
+//! Tables that say how to interpret the value of a command, a setting or a field.
+//!
+//! A number alone is not enough for a check. `TTL` counts seconds, replies -2 for a missing key,
+//! and -1 for a key that never expires. In each table, a row begins with the names that it applies
+//! to, separated by spaces.
 
 use super::amount::Unit;
 
-/// Which value says that the thing is not there. Nil and an empty list always do.
+/// The value that stands for "absent". Nil and an empty list always do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Nothing {
-    /// Perhaps 0, perhaps a negative number.
+    /// It is not known: perhaps 0, perhaps a negative number.
     Unknown,
-    /// No other value.
+    /// Only nil and an empty list.
     Nil,
     /// Nil means "not done", and is an answer like any other.
     Declined,
-    /// It counts things, and all are there from this number on.
+    /// The value counts things, and a count below this number means that some are absent.
     Below(usize),
     /// This value says that there is no such key.
     NoKey(&'static str),
     /// This value says that a setting is not set.
     Unset(&'static str),
-    /// It always has a value.
+    /// There is always a value.
     Never,
 }
 
+/// How to interpret the values of one command, setting or field.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(in crate::scenario::steps) struct Meaning {
     pub(in crate::scenario::steps) unit: Unit,
     pub(in crate::scenario::steps) nothing: Nothing,
-    /// Numbers that are no amount, with what they mean.
+    /// Numbers that are not amounts, each with its explanation.
     pub(in crate::scenario::steps) specials: &'static [(&'static str, &'static str)],
-    /// All values of a flag, with spaces between them.
+    /// The possible values of a flag, separated by spaces.
     pub(in crate::scenario::steps) choices: &'static str,
 }
 
@@ -39,6 +43,7 @@ const MILLISECONDS: Unit = Unit::Time(1e-3);
 const MICROSECONDS: Unit = Unit::Time(1e-6);
 const BYTES: Unit = Unit::Size(1.0);
 
+// The base meanings from which the rows of the tables are built.
 const VALUE: Meaning = Meaning { nothing: Nothing::Nil, ..Meaning::UNKNOWN };
 const COUNT: Meaning = Meaning { unit: Unit::Plain, nothing: Nothing::Below(1), ..VALUE };
 const EXPIRY: Meaning = Meaning {
@@ -57,6 +62,7 @@ const ROLES: &str = "master slave sentinel";
 const POLICIES: &str = "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random \
                         volatile-lru volatile-lfu volatile-lrm volatile-random volatile-ttl";
 
+/// The replies of commands. A subcommand is written as `MEMORY|USAGE`.
 const COMMANDS: &[(&str, Meaning)] = &[
     (
         "EXISTS HEXISTS SISMEMBER SMISMEMBER SCRIPT|EXISTS BF.EXISTS",
@@ -85,7 +91,7 @@ const COMMANDS: &[(&str, Meaning)] = &[
 ];
 
 /// Settings, and the fields of `INFO`, `SENTINEL`, `XINFO` and `CLIENT`. A `-` also stands for `_`.
-const NAMES: &[(&str, Meaning)] = &[
+const SETTINGS_AND_FIELDS: &[(&str, Meaning)] = &[
     (
         "aclfile bind cluster-announce-hostname cluster-announce-ip logfile masterauth masteruser \
          notify-keyspace-events pidfile primaryauth primaryuser replica-announce-ip replicaof \
@@ -169,7 +175,7 @@ const NAMES: &[(&str, Meaning)] = &[
     ),
 ];
 
-/// The unit that a word in a name gives. The first row that fits counts.
+/// Words that give a unit to the name that contains them. The first matching row counts.
 const UNIT_WORDS: &[(&str, Unit)] = &[
     ("ratio timestamp unixtime epoch at", Unit::Plain),
     ("perc percent percentage", Unit::Percent),
@@ -190,37 +196,40 @@ const UNIT_WORDS: &[(&str, Unit)] = &[
 const UNIT_NAMES: &[(&str, Unit)] =
     &[("expires-in ratelimit-reset access-control-max-age", SECONDS), ("content-length", BYTES)];
 
-/// Words of a name that suggest a time, and no unit.
+/// Words in a name that suggest a time, but do not give its unit.
 const TIME_WORDS: &str =
     "after age delay duration expiry interval keepalive lag lifetime period time timeout ttl";
 
-/// Whether the name is one of these, which have spaces between them.
+/// Whether `name` is in the space-separated list `names`.
 pub(super) fn is_among(names: &str, name: &str) -> bool {
-    names.split_ascii_whitespace().any(|own| own == name)
+    names.split_ascii_whitespace().any(|listed| listed == name)
 }
 
+/// Returns the value of the first row that lists this name.
 pub(super) fn row_of<T: Copy>(table: &[(&str, T)], name: &str) -> Option<T> {
     table.iter().find(|(names, _)| is_among(names, name)).map(|(_, row)| *row)
 }
 
 impl Meaning {
-    /// Of what is in no table.
+    /// The meaning of a name that is in no table.
     pub(in crate::scenario::steps) const UNKNOWN: Self =
         Self { unit: Unit::Unknown, nothing: Nothing::Unknown, specials: &[], choices: "" };
 
+    /// Looks up the reply of a command by its upper-case name.
     pub(super) fn of_command(name: &str) -> Option<Self> {
         row_of(COMMANDS, name)
     }
 
+    /// Looks up a Redis setting. A name with dots is also looked up by its last part.
     pub(in crate::scenario::steps) fn of_setting(name: &str) -> Self {
-        let name = dashed(name);
-        let inner = name.rsplit('.').next().unwrap_or_default();
-        row_of(NAMES, &name)
-            .or_else(|| row_of(NAMES, inner))
+        let name = kebab_case(name);
+        let last_part = name.rsplit('.').next().unwrap_or_default();
+        row_of(SETTINGS_AND_FIELDS, &name)
+            .or_else(|| row_of(SETTINGS_AND_FIELDS, last_part))
             .unwrap_or_else(|| Self { unit: Self::of_resource(&name).unit, ..SETTING })
     }
 
-    /// Of a field that Redis names, in the reply to this command.
+    /// Looks up a field that Redis itself names in its reply to this command.
     pub(in crate::scenario::steps) fn of_report(command: &str, name: &str) -> Self {
         match (command, name) {
             ("CONFIG", _) => Self::of_setting(name),
@@ -230,12 +239,16 @@ impl Meaning {
         }
     }
 
-    /// Of a field of Redis, Kubernetes or Compose, which all count memory in bytes.
+    /// Derives the meaning from the name of a field of Redis, Kubernetes or Compose, which all
+    /// count memory in bytes.
     pub(in crate::scenario::steps) fn of_resource(name: &str) -> Self {
-        let is_size = dashed(name).split('-').any(|word| is_among("mem memory storage shm", word));
-        Self { unit: unit_in(name).unwrap_or(if is_size { BYTES } else { Unit::Unknown }), ..VALUE }
+        let is_size =
+            kebab_case(name).split('-').any(|word| is_among("mem memory storage shm", word));
+        let default_unit = if is_size { BYTES } else { Unit::Unknown };
+        Self { unit: unit_in(name).unwrap_or(default_unit), ..VALUE }
     }
 
+    /// Derives the meaning from the name of an HTTP header.
     pub(in crate::scenario::steps) fn of_header(name: &str) -> Self {
         if is_among("age retry-after ttl", &name.to_lowercase()) {
             Self { unit: SECONDS, ..VALUE }
@@ -244,18 +257,22 @@ impl Meaning {
         }
     }
 
-    /// Of a field that an application names.
+    /// Derives the meaning from the name that an application has given to a field.
     pub(in crate::scenario::steps) fn of_field(name: &str) -> Self {
         let unit = unit_in(name).unwrap_or(Unit::Unknown);
         Self { unit, ..VALUE }
     }
 
-    /// What a number such as a `TTL` of -1 means. It lies in no range.
-    pub(in crate::scenario::steps) fn special(self, seen: &str) -> Option<&'static str> {
-        let listed =
-            self.specials.iter().find(|(number, _)| *number == seen).map(|(_, meaning)| *meaning);
-        let is_negative_time = matches!(self.unit, Unit::Time(_)) && seen.starts_with('-');
-        listed.or(is_negative_time.then_some("a negative time stands for never"))
+    /// Explains a special number, such as a `TTL` of -1, which lies in no range. `None` for an
+    /// ordinary value.
+    pub(in crate::scenario::steps) fn special(self, actual: &str) -> Option<&'static str> {
+        if let Some(&(_, explanation)) = self.specials.iter().find(|(number, _)| *number == actual)
+        {
+            return Some(explanation);
+        }
+
+        let is_negative_time = matches!(self.unit, Unit::Time(_)) && actual.starts_with('-');
+        is_negative_time.then_some("a negative time stands for never")
     }
 
     pub(in crate::scenario::steps) fn is_choice(self, text: &str) -> bool {
@@ -263,31 +280,40 @@ impl Meaning {
     }
 }
 
+/// Returns the unit that a name suggests, such as milliseconds for `TTL_MS`.
 fn unit_in(name: &str) -> Option<Unit> {
-    let name = dashed(name);
-    // `ops_per_sec` is no time.
+    let name = kebab_case(name);
+    // `ops_per_sec` is not a time.
     let words: Vec<&str> = name.split(['-', '.']).take_while(|word| *word != "per").collect();
-    // `US_SESSION_TTL` and `MS_GRAPH_TTL` begin with no unit.
+
+    // The first word of `US_SESSION_TTL` or `MS_GRAPH_TTL` is not a unit.
     let has_prefix = words.len() > 1 && words[0].len() <= 2;
     let candidates = if has_prefix { &words[1..] } else { &words[..] };
-    let named = UNIT_WORDS
-        .iter()
-        .find(|(names, _)| candidates.iter().any(|word| is_among(names, word)))
-        .map(|(_, unit)| *unit);
+    for &(unit_words, unit) in UNIT_WORDS {
+        if candidates.iter().any(|word| is_among(unit_words, word)) {
+            return Some(unit);
+        }
+    }
+
+    if let Some(unit) = row_of(UNIT_NAMES, &name) {
+        return Some(unit);
+    }
+
     let is_time = words.iter().any(|word| is_among(TIME_WORDS, word));
-    named.or_else(|| row_of(UNIT_NAMES, &name)).or(is_time.then_some(Unit::UnknownTime))
+    is_time.then_some(Unit::UnknownTime)
 }
 
-/// `ttlMs` and `TTL_MS` become `ttl-ms`. The labels of a metric are left out.
-fn dashed(name: &str) -> String {
-    let mut dashed = String::new();
+/// Converts a name to kebab case: `ttlMs` and `TTL_MS` become `ttl-ms`. The labels of a metric are
+/// left out.
+fn kebab_case(name: &str) -> String {
+    let mut converted = String::new();
     let mut previous = '-';
     for letter in name.chars().take_while(|letter| *letter != '{') {
         if letter.is_uppercase() && previous.is_lowercase() {
-            dashed.push('-');
+            converted.push('-');
         }
-        dashed.push(if letter == '_' { '-' } else { letter.to_ascii_lowercase() });
+        converted.push(if letter == '_' { '-' } else { letter.to_ascii_lowercase() });
         previous = letter;
     }
-    dashed
+    converted
 }

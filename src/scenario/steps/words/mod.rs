@@ -1,4 +1,8 @@
 //! The typed parameters of steps. They are plain data, and run nothing.
+//!
+//! Most types list their forms with the `forms!` macro: each line maps a Cucumber expression to the
+//! value that it stands for. [`Check`] combines four of them into the general checking step, such
+//! as `the length of the answer is at least 3 within 5 seconds`.
 
 mod amount;
 mod command;
@@ -18,6 +22,7 @@ pub(crate) use grammar::{Type, unescaped};
 pub(super) use meaning::{Meaning, NO_SUCH_KEY, Nothing};
 use std::{str::FromStr, time};
 
+/// The pattern of a text in double or single quotes. It is a macro so that `concat!` can use it.
 macro_rules! quoted {
     () => {
         r#""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'"#
@@ -57,6 +62,7 @@ pub(crate) static GRAMMAR: Grammar = Grammar(&[
     Wait::TYPE,
 ]);
 
+/// Defines a type that has a regular expression instead of forms, and is valid if it parses as `T`.
 const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static str) -> Type {
     Type {
         name,
@@ -72,11 +78,15 @@ const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static 
 /// Streams with a group, and with entries that were delivered and never acknowledged.
 pub(super) const STREAMS: run::Data = run::Data { kind: Kind::Streams, keys: &[(0, "stream:")] };
 
-/// Makes a type a parameter with these forms. `$next` yields the parameters within a form.
-/// `names "file"` behind a form says what its string names, for the dry run, `gate` and the start
-/// of applications.
+/// Makes a type a step parameter with these forms. `$next` reads the arguments within a form, one
+/// per call.
+///
+/// `names "file"` after a form says which kind of thing its string names. The dry run, `gate` and
+/// the start of applications use that.
 macro_rules! forms {
-    ($name:ident = $id:literal, $next:ident { $($form:literal $(names $kind:literal)? => $value:expr,)* }) => {
+    ($name:ident = $id:literal, $next:ident {
+        $($form:literal $(names $kind:literal)? => $value:expr,)*
+    }) => {
         impl $name {
             const TYPE: Type = Type {
                 name: $id,
@@ -97,8 +107,10 @@ macro_rules! forms {
             type Err = String;
 
             fn from_str(text: &str) -> Result<Self, String> {
-                let found = Self::TYPE.forms.iter().find_map(|form| Some((*form, GRAMMAR.read(form, text)?)));
-                let (form, $next) = &mut found.ok_or_else(|| format!("{text:?} is no {}", $id))?;
+                let mut forms = Self::TYPE.forms.iter();
+                let matched = forms.find_map(|form| Some((*form, GRAMMAR.read(form, text)?)));
+                let (form, $next) = &mut matched.ok_or_else(|| format!("{text:?} is no {}", $id))?;
+
                 Ok(match *form {
                     $($form => $value,)*
                     other => return Err(format!("{other} has no meaning: {:?}", $next)),
@@ -108,7 +120,7 @@ macro_rules! forms {
     };
 }
 
-/// Defines a parameter that is one of several texts.
+/// Defines a parameter that is one of several fixed texts, as a wrapper around the value.
 macro_rules! one_of {
     ($name:ident($inner:ty) = $id:literal { $($form:literal => $value:expr,)* }) => {
         #[derive(Clone, Copy, Debug)]
@@ -147,12 +159,13 @@ one_of!(Data(run::Data) = "data" {
     "streams" => STREAMS,
 });
 
+// Whether all acknowledged writes are expected to be lost, or none.
 one_of!(Amount(bool) = "amount" {
     "no" => false,
     "all" => true,
 });
 
-/// Who gets a request.
+/// The recipient of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Addressee {
     /// On a Cluster, the owner of the command's key.
@@ -189,33 +202,40 @@ pub(super) enum Login {
     As { user: Option<String>, password: Option<String> },
 }
 
+const MAX_DATABASE: usize = 65_535;
+
 forms!(Login = "login", next {
     "" => Self::Usual,
-    " in database {int}" => Self::Database(next.count(0, 65_535)?),
+    " in database {int}" => Self::Database(next.count(0, MAX_DATABASE)?),
     " without a password" => Self::As { user: None, password: None },
     " with the password {string}" => Self::As { user: None, password: Some(next.string()) },
-    " as {string} with the password {string}" => Self::As { user: Some(next.string()), password: Some(next.string()) },
+    " as {string} with the password {string}" => Self::As {
+        user: Some(next.string()),
+        password: Some(next.string()),
+    },
 });
 
-/// The most requests of one step, and the most keys that it looks at.
+/// The maximum number of requests that one step sends, and of keys that it reads.
 pub(super) const MOST_REQUESTS: usize = 10_000;
+const MAX_CONCURRENT_REQUESTS: usize = 1000;
 
+/// How often a request is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Repetition {
     Times(usize),
     AtOnce(usize),
-    /// A pattern as `SCAN` takes it.
+    /// Once for each key that matches this `SCAN` pattern.
     EachKey(String),
 }
 
 forms!(Repetition = "repetition", next {
     "" => Self::Times(1),
     " {int} times" => Self::Times(next.count(1, MOST_REQUESTS)?),
-    " {int} times at once" => Self::AtOnce(next.count(1, 1000)?),
+    " {int} times at once" => Self::AtOnce(next.count(1, MAX_CONCURRENT_REQUESTS)?),
     " for each key that matches {string}" => Self::EachKey(next.string()),
 });
 
-/// The part of an answer that a check looks at.
+/// The part of an answer that a check compares.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Whole,
@@ -234,20 +254,21 @@ forms!(Part = "part", next {
     "the length of " => Self::Length,
 });
 
-/// What a check looks at.
+/// The thing that a check examines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
-    /// Of the last request.
+    /// The answers to the last request.
     Answers(Which),
     Reading(Reading),
 }
 
+/// Selects the answers that must satisfy the comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Which {
     Each,
     First,
     Last,
-    /// The least and the most that may fit.
+    /// The minimum and the maximum number of answers that may satisfy it.
     Count(usize, usize),
     /// Not the answers, but how many there are.
     Number,
@@ -269,18 +290,26 @@ forms!(Subject = "subject", next {
     "each answer" => Self::Answers(Which::Each),
     "the first answer" => Self::Answers(Which::First),
     "the last answer" => Self::Answers(Which::Last),
-    "{int} of the answers" => Self::Answers(next.count(0, MOST_REQUESTS).map(|count| Which::Count(count, count))?),
-    "at least {int} of the answers" => Self::Answers(Which::Count(next.count(1, MOST_REQUESTS)?, usize::MAX)),
+    "{int} of the answers" => {
+        let count = next.count(0, MOST_REQUESTS)?;
+        Self::Answers(Which::Count(count, count))
+    },
+    "at least {int} of the answers" => {
+        Self::Answers(Which::Count(next.count(1, MOST_REQUESTS)?, usize::MAX))
+    },
     "at most {int} of the answers" => Self::Answers(Which::Count(0, next.count(0, MOST_REQUESTS)?)),
     "none of the answers" => Self::Answers(Which::Count(0, 0)),
     "the number of answers" => Self::Answers(Which::Number),
-    "the setting {string} of {addressee}" => Self::Reading(Reading::Setting(next.string(), next.parse()?)),
+    "the setting {string} of {addressee}" => {
+        Self::Reading(Reading::Setting(next.string(), next.parse()?))
+    },
     "the log of {addressee}" => Self::Reading(Reading::Log(next.parse()?)),
     "the object {string}" names "object" => Self::Reading(Reading::Object(next.string())),
     "the Redis container" => Self::Reading(Reading::Container),
     "the file {string}" names "file" => Self::Reading(Reading::File(next.string())),
 });
 
+/// The condition that a check puts on its subject.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Comparison {
     Is(Value),
@@ -288,14 +317,14 @@ pub(super) enum Comparison {
     Contains(String),
     Lacks(String),
     Matches(String),
-    /// Both ends belong to it.
+    /// An inclusive range: the lower end and the upper end.
     Range(Option<Value>, Option<Value>),
     Present,
     Absent,
-    /// The value, and its JSON pointer.
+    /// The expected value, and the JSON pointer to it.
     HasAt(Value, String),
     Success,
-    /// A text that the error contains.
+    /// An error that contains this text.
     Error(String),
     Status(usize),
     NoAnswer,
@@ -304,15 +333,20 @@ pub(super) enum Comparison {
 forms!(Comparison = "comparison", next {
     "is {value}" => Self::Is(next.parse()?),
     "is not {value}" => Self::IsNot(next.parse()?),
-    "contains {string}" => Self::Contains(searched(next.string())?),
-    "does not contain {string}" => Self::Lacks(searched(next.string())?),
+    "contains {string}" => Self::Contains(search_text(next.string())?),
+    "does not contain {string}" => Self::Lacks(search_text(next.string())?),
     "matches {string}" => Self::Matches(next.string()),
-    "is at least {value}" => Self::Range(Some(next.parse::<Value>()?.bound()?), None),
-    "is at most {value}" => Self::Range(None, Some(next.parse::<Value>()?.bound()?)),
-    "is between {value} and {value}" => next.parse::<Value>()?.up_to(next.parse()?).map(|(low, high)| Self::Range(Some(low), Some(high)))?,
+    "is at least {value}" => Self::Range(Some(next.parse::<Value>()?.into_number()?), None),
+    "is at most {value}" => Self::Range(None, Some(next.parse::<Value>()?.into_number()?)),
+    "is between {value} and {value}" => {
+        let (low, high) = next.parse::<Value>()?.up_to(next.parse()?)?;
+        Self::Range(Some(low), Some(high))
+    },
     "is present" => Self::Present,
     "is absent" => Self::Absent,
-    "has {string} at {string}" => Self::HasAt(Value::text(next.string()), pointer(next.string())?),
+    "has {string} at {string}" => {
+        Self::HasAt(Value::text(next.string()), json_pointer(next.string())?)
+    },
     "is a success" => Self::Success,
     "is an error" => Self::Error(String::new()),
     "is the error {string}" => Self::Error(next.string()),
@@ -321,7 +355,8 @@ forms!(Comparison = "comparison", next {
 });
 
 impl Comparison {
-    /// The comparison that it denies.
+    /// Returns the positive form of a negative comparison, such as `Is` for `IsNot`. `None` if the
+    /// comparison is not negative.
     pub(super) fn denied(&self) -> Option<Self> {
         match self {
             Self::IsNot(value) => Some(Self::Is(value.clone())),
@@ -334,9 +369,25 @@ impl Comparison {
     pub(super) fn is_about_status(&self) -> bool {
         matches!(self, Self::Success | Self::Error(_) | Self::Status(_) | Self::NoAnswer)
     }
+
+    /// Whether it compares with a number such as `5m`, which may mean minutes or millions.
+    fn has_ambiguous_unit(&self) -> bool {
+        match self {
+            Self::Range(low, high) => low.iter().chain(high).any(Value::is_ambiguous),
+            Self::Is(value) | Self::IsNot(value) => value.is_ambiguous(),
+            _ => false,
+        }
+    }
+
+    /// Whether it is a range whose ends are times or 0.
+    fn is_time_range(&self) -> bool {
+        let Self::Range(low, high) = self else { return false };
+        low.iter().chain(high).all(|end| end.is_time() || end.text == "0")
+    }
 }
 
-fn searched(text: String) -> Result<String, String> {
+/// Accepts any text to search for, except an empty one.
+fn search_text(text: String) -> Result<String, String> {
     if text.is_empty() {
         Err("every text contains \"\", so this check cannot fail or cannot pass; name the text to \
              look for"
@@ -346,7 +397,7 @@ fn searched(text: String) -> Result<String, String> {
     }
 }
 
-fn pointer(text: String) -> Result<String, String> {
+fn json_pointer(text: String) -> Result<String, String> {
     if text.is_empty() || text.starts_with('/') {
         Ok(text)
     } else {
@@ -360,7 +411,7 @@ pub(super) enum Wait {
     No,
     /// Until the check holds.
     Within(time::Duration),
-    /// It must hold each time.
+    /// For this long, and the check must hold each time.
     For(time::Duration),
 }
 
@@ -370,7 +421,7 @@ forms!(Wait = "wait", next {
     " for {duration}" => Self::For(next.parse::<Duration>()?.0),
 });
 
-/// The parameters of the step that checks.
+/// The parameters of the general checking step.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Check {
     pub(super) part: Part,
@@ -380,10 +431,12 @@ pub(super) struct Check {
 }
 
 impl Check {
-    /// That of its step. An attribute takes only a literal, so a test compares the two.
+    /// The Cucumber expression of the step. The step's attribute takes only a literal, so a test
+    /// checks that the two are equal.
     pub(super) const EXPRESSION: &str = "{part}{subject} {comparison}{wait}";
 
-    /// Joins two pointers: `the field "/a" of … has "x" at "/b"` is `… has "x" at "/a/b"`.
+    /// Creates a check, and joins two JSON pointers: `the field "/a" of … has "x" at "/b"` becomes
+    /// `… has "x" at "/a/b"`.
     pub(super) fn new(part: Part, subject: Subject, comparison: Comparison, wait: Wait) -> Self {
         match (part, comparison) {
             (Part::Field(outer), Comparison::HasAt(value, inner)) if outer.starts_with('/') => {
@@ -398,85 +451,100 @@ impl Check {
         }
     }
 
-    /// `None` for any other step, and for one with a bad parameter.
+    /// Parses the text of a step; `None` for any other step, and for one with a bad parameter.
     pub(super) fn of_step(text: &str) -> Option<Self> {
-        let mut next = GRAMMAR.read(Self::EXPRESSION, text)?;
-        Some(Self::new(
-            next.parse().ok()?,
-            next.parse().ok()?,
-            next.parse().ok()?,
-            next.parse().ok()?,
-        ))
+        let mut arguments = GRAMMAR.read(Self::EXPRESSION, text)?;
+        let part = arguments.parse().ok()?;
+        let subject = arguments.parse().ok()?;
+        let comparison = arguments.parse().ok()?;
+        let wait = arguments.parse().ok()?;
+        Some(Self::new(part, subject, comparison, wait))
     }
 
     /// Fails for parameters that make no sense together.
     pub(super) fn validate(&self) -> Result<(), String> {
-        const AMBIGUOUS: &str = "the unit m is ambiguous here; write minutes or mb";
-        let is_of_answers =
-            matches!(self.subject, Subject::Answers(which) if which != Which::Number);
-        let is_about_whole =
-            self.comparison.is_about_status() || matches!(self.comparison, Comparison::HasAt(..));
-        let has_pointer = matches!(self.looks_at(), Part::Field(name) if name.starts_with('/'));
-        let problem = match (&self.part, &self.comparison) {
-            _ if self.subject == Subject::Reading(Reading::Container) && !has_pointer => {
-                "name a field by its JSON pointer, such as: the field \"/image\" of the Redis \
-                 container"
-            }
-            (Part::Header(_) | Part::Duration, _) if !is_of_answers => {
-                "only an answer has a header or a duration"
-            }
-            (_, comparison) if comparison.is_about_status() && !is_of_answers => {
-                "only an answer has a status; compare the value instead"
-            }
-            (Part::Field(_), Comparison::HasAt(..)) => {
-                "`has … at` continues a JSON pointer; write the field like /items/0"
-            }
-            (part, _) if *part != Part::Whole && is_about_whole => {
-                "this comparison is about the whole answer; leave the part out"
-            }
-            (_, Comparison::Range(low, high))
-                if is_of_answers && low.iter().chain(high).any(Value::is_ambiguous) =>
-            {
-                AMBIGUOUS
-            }
-            (_, Comparison::Is(value) | Comparison::IsNot(value))
-                if is_of_answers && value.is_ambiguous() =>
-            {
-                AMBIGUOUS
-            }
-            (Part::Duration, Comparison::Range(low, high))
-                if low.iter().chain(high).all(|end| end.is_time() || end.text == "0") =>
-            {
-                return Ok(());
-            }
-            (Part::Duration, _) => {
-                "a duration needs a limit with a unit, such as: is at most 100 ms"
-            }
-            (_, Comparison::Is(_) | Comparison::IsNot(_) | Comparison::Range(..)) => return Ok(()),
-            _ if self.part == Part::Length || self.subject == Subject::Answers(Which::Number) => {
-                "this is a number; write such as: is at least 1"
-            }
-            _ => return Ok(()),
-        };
-        Err(problem.into())
+        self.validate_subject()?;
+        self.validate_part()?;
+        self.validate_numbers()
     }
 
-    /// Whether it sets only an upper limit for errors, or for a status.
+    /// Whether the subject is the content of answers, and not their number or a reading.
+    fn examines_answers(&self) -> bool {
+        matches!(self.subject, Subject::Answers(which) if which != Which::Number)
+    }
+
+    /// Fails if the subject lacks the part or the status that the check asks for.
+    fn validate_subject(&self) -> Result<(), String> {
+        let has_pointer = matches!(self.looks_at(), Part::Field(name) if name.starts_with('/'));
+        if self.subject == Subject::Reading(Reading::Container) && !has_pointer {
+            return Err("name a field by its JSON pointer, such as: the field \"/image\" of the \
+                        Redis container"
+                .into());
+        }
+
+        if self.examines_answers() {
+            return Ok(());
+        }
+        if matches!(self.part, Part::Header(_) | Part::Duration) {
+            return Err("only an answer has a header or a duration".into());
+        }
+        if self.comparison.is_about_status() {
+            return Err("only an answer has a status; compare the value instead".into());
+        }
+        Ok(())
+    }
+
+    /// Fails if the check names a part, but its comparison needs the whole answer.
+    fn validate_part(&self) -> Result<(), String> {
+        let is_has_at = matches!(self.comparison, Comparison::HasAt(..));
+        if is_has_at && matches!(self.part, Part::Field(_)) {
+            return Err("`has … at` continues a JSON pointer; write the field like /items/0".into());
+        }
+
+        let needs_whole_answer = is_has_at || self.comparison.is_about_status();
+        if needs_whole_answer && self.part != Part::Whole {
+            return Err("this comparison is about the whole answer; leave the part out".into());
+        }
+        Ok(())
+    }
+
+    /// Fails if a number has an unclear unit, or is not compared as a number.
+    fn validate_numbers(&self) -> Result<(), String> {
+        if self.examines_answers() && self.comparison.has_ambiguous_unit() {
+            return Err("the unit m is ambiguous here; write minutes or mb".into());
+        }
+        if self.part == Part::Duration && !self.comparison.is_time_range() {
+            return Err("a duration needs a limit with a unit, such as: is at most 100 ms".into());
+        }
+
+        let is_count = self.part == Part::Length || self.subject == Subject::Answers(Which::Number);
+        let compares_numbers = matches!(
+            self.comparison,
+            Comparison::Is(_) | Comparison::IsNot(_) | Comparison::Range(..)
+        );
+        if is_count && !compares_numbers {
+            return Err("this is a number; write such as: is at least 1".into());
+        }
+        Ok(())
+    }
+
+    /// Whether the check only sets an upper limit on the number of errors, or of answers with a
+    /// status.
     pub(super) fn forbids_a_status(&self) -> bool {
         matches!(self.subject, Subject::Answers(Which::Count(0, _)))
             && matches!(self.comparison, Comparison::Error(_) | Comparison::Status(_))
     }
 
-    /// Makes the pointer of its field begin at `parent`.
+    /// Prefixes the JSON pointer of the compared field with `parent`.
     pub(super) fn look_below(&mut self, parent: &str) {
-        if let (Part::Field(pointer), _) | (_, Comparison::HasAt(_, pointer)) =
-            (&mut self.part, &mut self.comparison)
-        {
+        if let Part::Field(pointer) = &mut self.part {
+            pointer.insert_str(0, parent);
+        } else if let Comparison::HasAt(_, pointer) = &mut self.comparison {
             pointer.insert_str(0, parent);
         }
     }
 
-    /// The part that is compared.
+    /// Returns the part that is compared, which `has … at` names by its pointer.
     pub(super) fn looks_at(&self) -> Part {
         if let Comparison::HasAt(_, pointer) = &self.comparison {
             Part::Field(pointer.clone())
@@ -485,7 +553,7 @@ impl Check {
         }
     }
 
-    /// Whether it asks if its whole subject exists.
+    /// Whether the check asks only if its whole subject exists.
     pub(super) fn is_about_existence(&self) -> bool {
         self.part == Part::Whole
             && matches!(self.comparison, Comparison::Present | Comparison::Absent)
@@ -501,11 +569,13 @@ impl FromStr for Duration {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        const LONGEST: f64 = 86_400.0;
-        let seconds = amount::seconds(text).filter(|seconds| (0.0..=LONGEST).contains(seconds));
-        seconds
-            .map(|seconds| Self(time::Duration::from_secs_f64(seconds)))
-            .ok_or_else(|| "write a time of at most a day".to_owned())
+        const SECONDS_PER_DAY: f64 = 86_400.0;
+        match amount::seconds(text) {
+            Some(seconds) if (0.0..=SECONDS_PER_DAY).contains(&seconds) => {
+                Ok(Self(time::Duration::from_secs_f64(seconds)))
+            }
+            _ => Err("write a time of at most a day".to_owned()),
+        }
     }
 }
 

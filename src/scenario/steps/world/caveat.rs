@@ -1,18 +1,21 @@
-//! Lets a check say on the line of its guarantee that it has shown less than its words say.
+//! Lets a check report that it has proven less than its text says. The caveat appears on the line
+//! of its guarantee.
 
 use super::World;
 use crate::base::assumption::{Assumption, Effect, Kind};
 
-/// `phrase` stands beside the tick, such as `apart by chance`. `reason` is a sentence without a
-/// full stop.
+/// Adds a caveat to the scenario. For a step that is only a recommendation, adds a note instead.
+///
+/// `label` is shown beside the guarantee's tick, such as `apart by chance`. `reason` is a sentence
+/// without a full stop.
 pub(in crate::scenario::steps) fn add(
     world: &mut World,
-    phrase: impl Into<String>,
+    label: impl Into<String>,
     reason: impl Into<String>,
 ) {
     if world.recommendations.is_beyond_the_guarantee() {
         world.stage.note(reason.into());
     } else {
-        world.stage.assumed.add(Assumption::new(Kind::Caveat, Effect::Helps, phrase, reason));
+        world.stage.assumed.add(Assumption::new(Kind::Caveat, Effect::Helps, label, reason));
     }
 }

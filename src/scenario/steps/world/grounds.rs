@@ -1,5 +1,8 @@
-//! What the steps of a scenario say about the grounds of their checks. The runner reads it before
-//! the scenario passes.
+//! Tracks the premises of a scenario's checks.
+//!
+//! A check can hold without proving anything: no write is lost in a failover that never happened.
+//! So steps state their premises here, and the runner lets a scenario pass only if all of them were
+//! met.
 
 use super::World;
 use crate::{
@@ -10,7 +13,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-/// What must have happened for a check to prove anything.
+/// Something that must have happened for a check to prove anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Premise {
     /// Another Redis became master.
@@ -25,12 +28,12 @@ pub(crate) enum Premise {
     ActionSucceeded,
     /// There was at least one of these to check, such as `acknowledged write`.
     AtLeastOne(&'static str),
-    /// The team's own code used the deployment, and not some other Redis.
+    /// The user's own code used the deployment, and not some other Redis.
     Reached,
 }
 
 impl Premise {
-    /// Why a scenario without it is not tested.
+    /// Explains why a scenario counts as not tested if this premise is not met.
     pub(crate) fn reason(&self) -> String {
         match self {
             Self::Failover => "no other Redis became master, so no failover was tried; keep the \
@@ -56,10 +59,10 @@ impl Premise {
     }
 }
 
-/// What the steps have stated so far.
+/// The unmet premises of a scenario, and the facts from which later steps derive theirs.
 #[derive(Debug, Default)]
 pub(crate) struct Grounds {
-    /// The premises that did not occur.
+    /// The premises that were not met.
     pub(crate) unmet: Vec<Premise>,
     /// A step has deleted the data on purpose.
     pub(in crate::scenario::steps) data_was_deleted: bool,
@@ -69,28 +72,31 @@ pub(crate) struct Grounds {
     pub(in crate::scenario::steps) block_flushes: bool,
     /// A step allows a loss of writes, or may have caused one on purpose.
     pub(in crate::scenario::steps) allows_loss: bool,
-    /// Whether the team's own code has opened a connection or called `kubectl`; `None` if the
-    /// scenario has run none.
+    /// Whether the user's own code has opened a connection or called `kubectl`; `None` if the
+    /// scenario has run no such code.
     pub(in crate::scenario::steps) reached: Option<Arc<AtomicBool>>,
-    /// A step in Rust has run a step or read an answer.
+    /// A step written in Rust has run another step or read an answer.
     pub(in crate::scenario::steps) has_asked: bool,
     /// A command has run on this machine.
     pub(in crate::scenario::steps) has_commands: bool,
 }
 
 impl World {
-    /// States what the team's own code rests on, once all of it has run. A step that Rust code ran
-    /// says nothing about where a command went.
+    /// States the premise that the user's own code has reached the deployment. Call it once all of
+    /// that code has run.
     pub(crate) fn premise_of_own_code(&mut self) {
         let Grounds { reached, has_asked, has_commands, .. } = &self.grounds;
         let has_connected = reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed));
-        self.premise(Premise::Reached, has_connected || *has_asked && !has_commands);
+
+        // A step that Rust code ran says nothing about where a shell command connected.
+        let has_used_only_steps = *has_asked && !has_commands;
+        self.premise(Premise::Reached, has_connected || has_used_only_steps);
     }
 
-    /// States what a check rests on. If that did not occur, the scenario goes on and may still
-    /// fail, but it cannot pass.
-    pub(crate) fn premise(&mut self, premise: Premise, occurred: bool) {
-        if occurred {
+    /// States a premise of a check. If it is not met, the scenario goes on and may still fail, but
+    /// it cannot pass.
+    pub(crate) fn premise(&mut self, premise: Premise, is_met: bool) {
+        if is_met {
             return;
         }
         if self.recommendations.is_beyond_the_guarantee() {
@@ -100,7 +106,7 @@ impl World {
         }
     }
 
-    /// States that a check is about what a fault or an earlier `When` step has left.
+    /// States the premise that a fault or a successful `When` step came before the check.
     pub(in crate::scenario::steps) fn premise_of_change(&mut self) {
         self.premise(Premise::Change, self.fault.has_acted_before(self.step));
         self.premise(Premise::ActionSucceeded, !self.fault.has_failed_before(self.step));
@@ -110,28 +116,32 @@ impl World {
     /// that begins with the member.
     pub(crate) fn not_asked(&mut self, member: String, why: &str) {
         if self.recommendations.is_beyond_the_guarantee() {
-            return self.stage.note(format!("a recommendation was tested in part: {member} {why}"));
+            self.stage.note(format!("a recommendation was tested in part: {member} {why}"));
+        } else {
+            self.stage.assumed.add(Assumption::not_asked(member, why));
         }
-        self.stage.assumed.add(Assumption::not_asked(member, why));
     }
 
-    /// The other workloads of the deployment that run Redis. There are none if the scenario has
-    /// chosen one workload.
+    /// Returns the other workloads of the deployment that run Redis. There are none if the scenario
+    /// has chosen one workload.
     pub(in crate::scenario::steps) fn other_redis(&self) -> Step<Vec<ObjectKey>> {
         if self.stage.case.redis.is_some() {
             return Ok(Vec::new());
         }
-        let (roles, redis) = (self.stage.roles()?, self.stage.redis()?);
-        let servers =
-            peers(&roles, &redis.role).into_iter().filter(|(_, is_sentinel)| !is_sentinel);
-        let mut others: Vec<ObjectKey> =
-            servers.map(|(server, _)| server.id.workload.clone()).collect();
+
+        let roles = self.stage.roles()?;
+        let redis = self.stage.redis()?;
+        let mut others: Vec<ObjectKey> = peers(&roles, &redis.role)
+            .into_iter()
+            .filter(|(_, is_sentinel)| !is_sentinel)
+            .map(|(server, _)| server.id.workload.clone())
+            .collect();
         others.retain(|other| *other != redis.workload);
         others.dedup();
         Ok(others)
     }
 
-    /// States that a check looks at one workload of Redis.
+    /// States that a check covers only one Redis workload, and leaves out the others.
     pub(in crate::scenario::steps) fn asks_one_workload(&mut self) -> Step {
         let asked = self.stage.redis()?.workload.name;
         for other in self.other_redis()? {

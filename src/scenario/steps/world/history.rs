@@ -1,12 +1,16 @@
-//! Puts together what was seen over time of a scenario in which something was broken; it judges
-//! none of it.
+//! Builds the [`History`] of a scenario with faults: the timeline that reports draw. It judges
+//! nothing.
+//!
+//! There are three time bases. Agents record Unix time in nanoseconds (`_unix_ns`). The engine's
+//! observation counts milliseconds from the start of its [`Run`] (`_ms`). The history counts from
+//! the start of the whole test run, as a `Duration`.
 
 use crate::{
     report::evidence::Clock,
     scenario::steps::World,
     survival::{
         run::Run,
-        traffic::{Comparison, Ledger, Observation, Standing, Write},
+        traffic::{Comparison, Ledger, Observation, Published, Standing, Write},
     },
     verdicts::history::{
         Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters,
@@ -18,44 +22,72 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// So many numbers for each fate: a column of some points on any screen.
+/// The number of time bins in which writes are counted. Each is a few points wide on any screen.
 const BINS: u32 = 120;
 /// The maximum number of states per server. The shortest are merged.
-const STOOD: usize = 60;
+const MAX_STATES: usize = 60;
 /// The maximum number of servers and of events in a history.
 const MAX_LISTED: usize = 24;
-/// What is shown before the first fault and after the last change, at least.
-const AROUND: Duration = Duration::from_millis(500);
+/// The minimum time that is shown before the first fault and after the last change.
+const MIN_MARGIN: Duration = Duration::from_millis(500);
 
-/// Everything that a scenario has seen of its faults.
-struct Seen<'s> {
+/// Everything that a scenario has recorded about its faults.
+struct FaultRecords<'s> {
     clock: Clock,
     /// The faults and their healing.
     events: &'s [Event],
+    /// The time limit for the recovery.
     limit: Option<&'s Limit>,
+    /// The writes of the clients.
     ledger: &'s Ledger,
     outages: &'s [Outage],
+    /// The result of reading the writes back.
     compared: Option<&'s Comparison>,
+    /// The roles of the servers over time.
     observed: Option<&'s Observation>,
 }
 
+/// A time span in nanoseconds of Unix time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct UnixSpan {
+    from: u64,
+    until: u64,
+}
+
+impl UnixSpan {
+    /// Returns the span from the request of a write to its answer.
+    fn for_write(write: &Write) -> Self {
+        Self { from: write.sent_unix_ns, until: write.answered_unix_ns }
+    }
+
+    /// Returns the shortest span that covers both.
+    fn union(self, other: Self) -> Self {
+        Self { from: self.from.min(other.from), until: self.until.max(other.until) }
+    }
+}
+
+/// Numbers of writes by time.
+struct BinnedCounts {
+    /// The number before the first bin.
+    before: u32,
+    /// The number in each bin. Empty if all are 0.
+    bins: Vec<u32>,
+}
+
 impl World {
-    /// What was seen over time, where something was broken.
+    /// Returns the timeline of the scenario; `None` if it had no fault.
     #[must_use]
     pub fn history(&self) -> Option<History> {
-        let (events, limit, engine) = (&self.fault.events, self.fault.limit.as_ref(), &self.engine);
-        let (ledger, compared, observed) =
-            (&engine.ledger, engine.compared.as_ref(), engine.observed.as_ref());
-        let seen = Seen {
+        let records = FaultRecords {
             clock: self.stage.evidence().clock(),
-            events,
-            limit,
-            ledger,
-            outages: &engine.outages,
-            compared,
-            observed,
+            events: &self.fault.events,
+            limit: self.fault.limit.as_ref(),
+            ledger: &self.engine.ledger,
+            outages: &self.engine.outages,
+            compared: self.engine.compared.as_ref(),
+            observed: self.engine.observed.as_ref(),
         };
-        Some(History { contents: self.fault.contents.clone(), ..seen.history()? })
+        Some(History { contents: self.fault.contents.clone(), ..records.history()? })
     }
 
     /// Whether every write that was acknowledged before the first fault is lost.
@@ -67,7 +99,7 @@ impl World {
         self.faults_unix_ns().first().is_some_and(|fault| is_total_loss(ledger, comparison, *fault))
     }
 
-    /// The longest outage of the faults that began at these times.
+    /// Returns the longest outage of the faults that began at these times.
     pub(in crate::scenario::steps) fn longest_outage(
         &self,
         run: &Run,
@@ -76,110 +108,113 @@ impl World {
         longest(&outages_since(self, run, faults_unix_ns)).cloned()
     }
 
-    /// Notes the longest outage, and the longest time of which writes are lost.
+    /// Adds a note with the longest outage (RTO) and the longest span of lost writes (RPO).
     pub(in crate::scenario::steps) fn note_outage(
         &mut self,
         run: &Run,
         ledger: &Ledger,
         comparison: &Comparison,
     ) {
-        let first_fault = self.faults_unix_ns().first().copied();
-        let is_total = first_fault.is_some_and(|fault| is_total_loss(ledger, comparison, fault));
+        let is_total = self.has_lost_all(ledger, comparison);
         if is_total {
             self.stage.note("total loss: all data from before the fault is gone".to_owned());
         }
 
         let outages = outages_of_run(self, run);
         let Some(outage) = longest(&outages) else { return };
-        let lost =
-            longest_loss(&outages, comparison, &self.stage.evidence().clock()).unwrap_or_default();
+        let clock = self.stage.evidence().clock();
+        let lost = longest_loss(&outages, comparison, &clock).unwrap_or_default();
+
         let bound = if outage.recovered { "" } else { "over " };
         let rpo =
             if is_total { String::new() } else { format!("; RPO {} ms", lost.time().as_millis()) };
         self.stage.note(format!("RTO {bound}{} ms{rpo}", outage.span.time().as_millis()));
     }
 
-    /// When each fault began, by the clock of agents.
+    /// Returns the Unix time at which each fault began.
     pub(in crate::scenario::steps) fn faults_unix_ns(&self) -> Vec<u64> {
+        let clock = self.stage.evidence().clock();
         let faults = self.fault.events.iter().filter(|event| event.kind == EventKind::Fault);
-        faults
-            .map(|event| {
-                u64::try_from((began(&self.stage.evidence().clock()) + event.at).as_nanos())
-                    .unwrap_or(u64::MAX)
-            })
-            .collect()
+        faults.map(|fault| to_unix_ns(&clock, fault.at)).collect()
     }
 }
 
-/// The outage of each fault that interrupted the clients, once they have stopped.
+/// Returns the outage of each fault that interrupted the clients. Call it after they have stopped.
 pub(in crate::scenario::steps) fn outages_of_run(world: &World, run: &Run) -> Vec<Outage> {
     outages_since(world, run, &world.faults_unix_ns())
 }
 
 fn outages_since(world: &World, run: &Run, faults_unix_ns: &[u64]) -> Vec<Outage> {
-    let faults: Vec<u64> =
-        faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).chain([u64::MAX]).collect();
-    let outages =
-        faults.windows(2).filter_map(|pair| run.observation.borrow().outage(&(pair[0]..pair[1])));
+    let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
+
+    let mut outages = Vec::new();
+    for (index, &fault_ms) in faults_ms.iter().enumerate() {
+        let next_fault_ms = faults_ms.get(index + 1).copied().unwrap_or(u64::MAX);
+        let measured = run.observation.borrow().outage(&(fault_ms..next_fault_ms));
+        let Some(measured) = measured else { continue };
+
+        if measured.down_ms > 0 || measured.is_open {
+            let from = from_observation_ms(world, run, measured.from_ms);
+            let until = from + Duration::from_millis(measured.down_ms);
+            outages.push(Outage { span: Span { from, until }, recovered: !measured.is_open });
+        }
+    }
     outages
-        .filter(|outage| outage.down_ms > 0 || outage.is_open)
-        .map(|outage| {
-            let from = time_of(world, run, outage.from_ms);
-            Outage {
-                span: Span { from, until: from + Duration::from_millis(outage.down_ms) },
-                recovered: !outage.is_open,
-            }
-        })
-        .collect()
 }
 
 /// Keeps the outages for the history. If the run skipped a probe's delay, the pod counts as ready
-/// only after it.
+/// only after that delay.
 pub(super) fn record_outages(world: &mut World, run: &Run) {
     world.engine.outages = outages_of_run(world, run);
-    let Some(at) =
-        run.observation.borrow().skipped_until_ms.map(|due_ms| time_of(world, run, due_ms))
-    else {
-        return;
-    };
-    if let Some(ready) =
-        world.fault.events.iter_mut().rfind(|event| event.kind == EventKind::Ready && event.at < at)
-    {
-        (ready.at, ready.what) =
-            (at, "a cluster would find Redis ready; the test did not wait for its probes".into());
+
+    let Some(probe_due_ms) = run.observation.borrow().skipped_until_ms else { return };
+    let probe_due = from_observation_ms(world, run, probe_due_ms);
+    let mut events = world.fault.events.iter_mut();
+    let early_ready = events.rfind(|event| event.kind == EventKind::Ready && event.at < probe_due);
+    if let Some(ready) = early_ready {
+        ready.at = probe_due;
+        ready.what =
+            "a cluster would find Redis ready; the test did not wait for its probes".into();
     }
 }
 
-/// A time of the observation as time since the whole run began.
-fn time_of(world: &World, run: &Run, at_ms: u64) -> Duration {
-    run.began.duration_since(world.stage.evidence().clock().began()).unwrap_or_default()
-        + Duration::from_millis(at_ms)
+/// Converts a time of the engine's observation to a time of the history.
+fn from_observation_ms(world: &World, run: &Run, at_ms: u64) -> Duration {
+    let test_run_began = world.stage.evidence().clock().began();
+    let offset = run.began.duration_since(test_run_began).unwrap_or_default();
+    offset + Duration::from_millis(at_ms)
 }
 
-/// When the run began, since the epoch.
-fn began(clock: &Clock) -> Duration {
+/// Converts a Unix time to a time of the history.
+fn from_unix_ns(clock: &Clock, unix_ns: u64) -> Duration {
+    Duration::from_nanos(unix_ns).saturating_sub(start_since_epoch(clock))
+}
+
+/// Converts a time of the history to a Unix time.
+fn to_unix_ns(clock: &Clock, at: Duration) -> u64 {
+    u64::try_from((start_since_epoch(clock) + at).as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn start_since_epoch(clock: &Clock) -> Duration {
     clock.began().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// An outage without an end is longer than any other.
+/// Returns the longest outage. One without an end is longer than any other.
 fn longest(outages: &[Outage]) -> Option<&Outage> {
     outages.iter().max_by_key(|outage| (!outage.recovered, outage.span.time()))
 }
 
-/// The longest time from a lost write until the next outage.
+/// Returns the longest span from a lost write to the next outage.
 fn longest_loss(outages: &[Outage], comparison: &Comparison, clock: &Clock) -> Option<Span> {
-    let lost = comparison
-        .missed_unix_ns
-        .iter()
-        .map(|at| Duration::from_nanos(*at).saturating_sub(began(clock)));
+    let lost_writes = comparison.missed_unix_ns.iter().map(|at| from_unix_ns(clock, *at));
+    lost_writes.filter_map(|at| span_to_next_outage(outages, at)).max_by_key(Span::time)
+}
+
+fn span_to_next_outage(outages: &[Outage], from: Duration) -> Option<Span> {
     // Outages are measured in whole milliseconds.
-    let next = |at: Duration| {
-        outages
-            .iter()
-            .map(|outage| outage.span.from)
-            .find(|from| at < *from + Duration::from_millis(1))
-    };
-    lost.filter_map(|from| Some(Span { from, until: next(from)?.max(from) })).max_by_key(Span::time)
+    let precision = Duration::from_millis(1);
+    let next = outages.iter().find(|outage| from < outage.span.from + precision)?;
+    Some(Span { from, until: next.span.from.max(from) })
 }
 
 /// Whether every write that was acknowledged before the fault is lost.
@@ -193,51 +228,45 @@ fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -
     comparison.is_lost() || (lost > 0 && lost == acknowledged)
 }
 
-impl Seen<'_> {
+impl FaultRecords<'_> {
+    /// Builds the history; `None` if there was no fault.
     fn history(&self) -> Option<History> {
-        let broken = self.events.iter().find(|event| event.kind == EventKind::Fault)?.at;
+        let first_fault = self.events.iter().find(|event| event.kind == EventKind::Fault)?.at;
+
         let servers = self.servers();
-        let mut events = self.events.to_vec();
-        events.extend(self.sentinel_events());
-        events.extend(began_to_write(&servers, broken, self.observed.is_some()));
-        events.sort_by_key(|event| event.at);
-        events.truncate(MAX_LISTED);
-        let (outage, loss) = (longest(self.outages).cloned(), self.loss(broken));
+        let mut events = self.all_events(&servers, first_fault);
+        let outage = longest(self.outages).cloned();
+        let loss = self.loss(first_fault);
         let two_masters = self.observed.and_then(Observation::two_writable).map(|two| TwoMasters {
             span: self.span(two.from_unix_ns, two.until_unix_ns),
             servers: two.servers.map(ToOwned::to_owned),
         });
-        let changes = servers.iter().flat_map(|server| &server.stood).map(|stood| stood.span.from);
-        let ends = outage
-            .iter()
-            .map(|outage| outage.span.until)
-            .chain(two_masters.iter().map(|two| two.span.until));
-        let last =
-            changes.chain(ends).chain(events.iter().map(|event| event.at)).max().unwrap_or(broken);
-        let first = loss
-            .iter()
-            .map(|loss| loss.span.from)
-            .chain(outage.iter().map(|outage| outage.span.from))
-            .min()
-            .unwrap_or(broken);
-        let around = (last.saturating_sub(broken) / 8).max(AROUND);
-        // What was lost may have been written long before: the picture is of the fault.
-        let from = first.min(broken).max(broken.saturating_sub(around * 4)).saturating_sub(around);
-        // Time without observations gets only a margin.
-        let seen = self.seen();
-        let from = from.max(seen.from.min(broken.saturating_sub(around / 4)));
-        let until = (last + around).min(seen.until.max(last + around / 4));
-        let bin = Duration::from_millis(
-            u64::try_from((until - from).as_millis()).unwrap_or(u64::MAX) / u64::from(BINS) + 1,
-        );
-        let span = Span { from, until: from + bin * BINS };
+
+        // Choose the time to show, and divide it into bins of whole milliseconds.
+        let starts = [
+            loss.as_ref().map(|loss| loss.span.from),
+            outage.as_ref().map(|outage| outage.span.from),
+        ];
+        let first_effect = starts.into_iter().flatten().min();
+        let last_change = last_change(&servers, &events, outage.as_ref(), two_masters.as_ref());
+        let eventful = Span {
+            from: first_effect.unwrap_or(first_fault),
+            until: last_change.unwrap_or(first_fault),
+        };
+        let shown = self.with_margins(eventful, first_fault);
+        let shown_ms = u64::try_from(shown.time().as_millis()).unwrap_or(u64::MAX);
+        let bin = Duration::from_millis(shown_ms / u64::from(BINS) + 1);
+        let span = Span { from: shown.from, until: shown.from + bin * BINS };
+
+        // Leave out everything outside that time.
         events.retain(|event| event.at >= span.from);
         let servers = servers
             .into_iter()
-            .filter_map(|server| clipped(server, span))
+            .filter_map(|server| clip_server(server, span))
             .take(MAX_LISTED)
             .collect();
         let writes = (!self.ledger.writes.is_empty()).then(|| self.writes(span, bin));
+
         Some(History {
             span,
             events,
@@ -251,118 +280,154 @@ impl Seen<'_> {
         })
     }
 
-    /// A time of an agent's clock as time since the run began.
-    fn at(&self, unix_ns: u64) -> Duration {
-        Duration::from_nanos(unix_ns).saturating_sub(began(&self.clock))
+    /// Returns the faults and the reactions of Sentinels and servers, sorted by time.
+    fn all_events(&self, servers: &[Server], first_fault: Duration) -> Vec<Event> {
+        let mut events = self.events.to_vec();
+        events.extend(self.sentinel_events());
+        events
+            .extend(servers.iter().filter_map(|server| self.became_writable(server, first_fault)));
+
+        events.sort_by_key(|event| event.at);
+        events.truncate(MAX_LISTED);
+        events
     }
 
-    /// From the first that was seen until the last.
-    fn seen(&self) -> Span {
-        let writes =
-            self.ledger.writes.iter().map(|write| (write.sent_unix_ns, write.answered_unix_ns));
-        let polls = self
-            .observed
-            .into_iter()
-            .flat_map(|observed| &observed.spans)
-            .map(|seen| (seen.from_unix_ns, seen.until_unix_ns));
-        let whole =
-            writes.chain(polls).reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
-        whole.map(|(first, last)| self.span(first, last)).unwrap_or_default()
+    /// Returns the time to show: the span in which something happened, with a margin on each side.
+    fn with_margins(&self, eventful: Span, first_fault: Duration) -> Span {
+        let margin = (eventful.until.saturating_sub(first_fault) / 8).max(MIN_MARGIN);
+
+        // A lost write may be much older than the fault, but the picture is about the fault.
+        let earliest = first_fault.saturating_sub(margin * 4);
+        let from = eventful.from.clamp(earliest, first_fault).saturating_sub(margin);
+        let until = eventful.until + margin;
+
+        // Time without records gets only a narrow margin.
+        let narrow_margin = margin / 4;
+        let recorded = self.recorded_span();
+        let lower_limit = recorded.from.min(first_fault.saturating_sub(narrow_margin));
+        let upper_limit = recorded.until.max(eventful.until + narrow_margin);
+
+        Span { from: from.max(lower_limit), until: until.min(upper_limit) }
     }
 
-    fn span(&self, from_unix_ns: u64, until_unix_ns: u64) -> Span {
-        Span { from: self.at(from_unix_ns), until: self.at(until_unix_ns) }
-    }
-
-    /// All that was lost, with the longest time from the first of it until an outage.
-    fn loss(&self, broken: Duration) -> Option<Loss> {
-        let all = self.compared?.loss.as_ref()?;
-        let from = self.at(all.first_unix_ns);
-        let span = longest_loss(self.outages, self.compared?, &self.clock)
-            .unwrap_or(Span { from, until: broken.max(from) });
-        let fault_unix_ns =
-            u64::try_from((began(&self.clock) + broken).as_nanos()).unwrap_or(u64::MAX);
-        Some(Loss {
-            span,
-            writes: all.writes,
-            total: is_total_loss(self.ledger, self.compared?, fault_unix_ns),
-        })
-    }
-
-    fn writes(&self, span: Span, bin: Duration) -> Writes {
-        let mut writes = Writes { bin, compared: self.compared.is_some(), ..Writes::default() };
-        let answered = |wanted: fn(&Write) -> bool| {
-            self.ledger
-                .writes
-                .iter()
-                .filter(move |write| wanted(write))
-                .map(|write| write.answered_unix_ns)
-        };
-        let count = |times: &mut dyn Iterator<Item = u64>| self.count(times, span, bin);
-        (writes.acknowledged_before, writes.acknowledged) =
-            count(&mut answered(Write::is_acknowledged));
-        (_, writes.unknown) = count(&mut answered(Write::is_unknown));
-        (_, writes.refused) =
-            count(&mut answered(|write| !write.is_acknowledged() && !write.is_unknown()));
-        let missed =
-            self.compared.map(|compared| compared.missed_unix_ns.as_slice()).unwrap_or_default();
-        (writes.lost_before, writes.lost) = count(&mut missed.iter().copied());
-        let mut workloads: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
-        for write in &self.ledger.writes {
-            let (first, last) =
-                workloads.entry(write.seed).or_insert((write.sent_unix_ns, write.answered_unix_ns));
-            *first = (*first).min(write.sent_unix_ns);
-            *last = (*last).max(write.answered_unix_ns);
-        }
-        writes.went_on = workloads
-            .into_values()
-            .filter_map(|(first, last)| self.span(first, last).within(span))
-            .take(MAX_LISTED)
-            .collect();
-        writes.went_on.sort_by_key(|span| span.from);
-        writes
-    }
-
-    /// How many of the times are before the span, and how many are in each of its bins; none at all
-    /// is an empty list.
-    fn count(
-        &self,
-        times: &mut dyn Iterator<Item = u64>,
-        span: Span,
-        bin: Duration,
-    ) -> (u32, Vec<u32>) {
-        let (mut before, mut bins) = (0, vec![0; BINS as usize]);
-        for at in times.map(|time| self.at(time)) {
-            match at.checked_sub(span.from) {
-                None => before += 1,
-                Some(since) => {
-                    let number =
-                        usize::try_from(since.as_nanos() / bin.as_nanos()).unwrap_or(usize::MAX);
-                    if let Some(count) = bins.get_mut(number) {
-                        *count += 1;
-                    }
-                }
+    /// Returns the span from the first write or poll to the last.
+    fn recorded_span(&self) -> Span {
+        let mut spans: Vec<UnixSpan> = self.ledger.writes.iter().map(UnixSpan::for_write).collect();
+        if let Some(observed) = self.observed {
+            for polled in &observed.spans {
+                spans.push(UnixSpan { from: polled.from_unix_ns, until: polled.until_unix_ns });
             }
         }
-        if bins.iter().all(|count| *count == 0) {
-            bins.clear();
-        }
-        (before, bins)
+
+        let whole = spans.into_iter().reduce(UnixSpan::union);
+        whole.map(|whole| self.span(whole.from, whole.until)).unwrap_or_default()
     }
 
-    /// The states of each Redis, from polls or else from the writes of the clients.
+    /// Converts two Unix times to a span of the history.
+    fn span(&self, from_ns: u64, until_ns: u64) -> Span {
+        Span {
+            from: from_unix_ns(&self.clock, from_ns),
+            until: from_unix_ns(&self.clock, until_ns),
+        }
+    }
+
+    /// Returns the number of lost writes, with the longest span from one of them to an outage.
+    /// `None` if nothing was lost or the writes were not read back.
+    fn loss(&self, first_fault: Duration) -> Option<Loss> {
+        let comparison = self.compared?;
+        let loss = comparison.loss.as_ref()?;
+
+        let first_lost = from_unix_ns(&self.clock, loss.first_unix_ns);
+        let until_fault = Span { from: first_lost, until: first_fault.max(first_lost) };
+        let span = longest_loss(self.outages, comparison, &self.clock).unwrap_or(until_fault);
+
+        let total = is_total_loss(self.ledger, comparison, to_unix_ns(&self.clock, first_fault));
+        Some(Loss { span, writes: loss.writes, total })
+    }
+
+    /// Counts the writes of each fate in the bins of the span.
+    fn writes(&self, span: Span, bin: Duration) -> Writes {
+        let mut acknowledged = Vec::new();
+        let mut unknown = Vec::new();
+        let mut refused = Vec::new();
+        for write in &self.ledger.writes {
+            if write.is_acknowledged() {
+                acknowledged.push(write.answered_unix_ns);
+            } else if write.is_unknown() {
+                unknown.push(write.answered_unix_ns);
+            } else {
+                refused.push(write.answered_unix_ns);
+            }
+        }
+        let lost =
+            self.compared.map(|compared| compared.missed_unix_ns.as_slice()).unwrap_or_default();
+
+        let acknowledged = self.count_by_bin(&acknowledged, span, bin);
+        let lost = self.count_by_bin(lost, span, bin);
+        Writes {
+            bin,
+            acknowledged: acknowledged.bins,
+            refused: self.count_by_bin(&refused, span, bin).bins,
+            unknown: self.count_by_bin(&unknown, span, bin).bins,
+            lost: lost.bins,
+            acknowledged_before: acknowledged.before,
+            lost_before: lost.before,
+            went_on: self.writing_periods(span),
+            compared: self.compared.is_some(),
+        }
+    }
+
+    /// Returns the part of `shown` in which each client workload wrote, sorted by start.
+    fn writing_periods(&self, shown: Span) -> Vec<Span> {
+        let mut by_seed: BTreeMap<u64, UnixSpan> = BTreeMap::new();
+        for write in &self.ledger.writes {
+            let span = UnixSpan::for_write(write);
+            let period = by_seed.entry(write.seed).or_insert(span);
+            *period = period.union(span);
+        }
+
+        let mut periods: Vec<Span> = by_seed
+            .into_values()
+            .filter_map(|period| self.span(period.from, period.until).within(shown))
+            .take(MAX_LISTED)
+            .collect();
+        periods.sort_by_key(|period| period.from);
+        periods
+    }
+
+    /// Counts the times before the span, and those in each of its bins.
+    fn count_by_bin(&self, times_unix_ns: &[u64], span: Span, bin: Duration) -> BinnedCounts {
+        let mut counts = BinnedCounts { before: 0, bins: vec![0; BINS as usize] };
+        for &unix_ns in times_unix_ns {
+            let Some(offset) = from_unix_ns(&self.clock, unix_ns).checked_sub(span.from) else {
+                counts.before += 1;
+                continue;
+            };
+            let index = usize::try_from(offset.as_nanos() / bin.as_nanos()).unwrap_or(usize::MAX);
+            if let Some(count) = counts.bins.get_mut(index) {
+                *count += 1;
+            }
+        }
+
+        if counts.bins.iter().all(|count| *count == 0) {
+            counts.bins.clear();
+        }
+        counts
+    }
+
+    /// Returns the states of each Redis over time, from polls or else from the clients' writes.
     fn servers(&self) -> Vec<Server> {
         match self.observed {
-            Some(observed) => self.observed_servers(observed),
-            None => self.met_servers(),
+            Some(observed) => self.servers_from_polls(observed),
+            None => self.servers_from_writes(),
         }
     }
 
-    fn observed_servers(&self, observed: &Observation) -> Vec<Server> {
-        let mut servers: BTreeMap<&str, Vec<Stood>> = BTreeMap::new();
-        // A Sentinel that does not answer is as silent as a Redis that does not.
-        for seen in observed.spans.iter().filter(|seen| !seen.sentinel) {
-            let state = match &seen.standing {
+    fn servers_from_polls(&self, observed: &Observation) -> Vec<Server> {
+        let mut states_by_server: BTreeMap<&str, Vec<Stood>> = BTreeMap::new();
+        // The state alone does not identify a Sentinel: a silent one looks like a silent Redis.
+        for polled in observed.spans.iter().filter(|polled| !polled.sentinel) {
+            let state = match &polled.standing {
                 Standing::Writable => State::Writable,
                 Standing::Master { .. } => State::Refusing,
                 Standing::Replica { linked: true, .. } => State::Replica,
@@ -370,70 +435,90 @@ impl Seen<'_> {
                 Standing::Silent => State::Silent,
                 Standing::Sentinel { .. } => continue,
             };
-            let span = self.span(seen.from_unix_ns, seen.until_unix_ns);
-            servers.entry(&seen.server).or_default().push(Stood { span, state });
+            let span = self.span(polled.from_unix_ns, polled.until_unix_ns);
+            states_by_server.entry(&polled.server).or_default().push(Stood { span, state });
+        }
+
+        states_by_server
+            .into_iter()
+            .map(|(name, states)| Server { name: name.to_owned(), stood: merge_states(states) })
+            .collect()
+    }
+
+    /// Returns a server for each run id that acknowledged a write. Redis gets a new run id at each
+    /// start.
+    fn servers_from_writes(&self) -> Vec<Server> {
+        let mut by_run_id: BTreeMap<&str, UnixSpan> = BTreeMap::new();
+        for write in self.ledger.writes.iter().filter(|write| write.is_acknowledged()) {
+            let Some(run_id) = &write.run_id else { continue };
+            let answered = UnixSpan { from: write.answered_unix_ns, until: write.answered_unix_ns };
+            let lifetime = by_run_id.entry(run_id).or_insert(answered);
+            *lifetime = lifetime.union(answered);
+        }
+        let mut lifetimes: Vec<UnixSpan> = by_run_id.into_values().collect();
+        lifetimes.sort_unstable();
+
+        let mut servers = Vec::new();
+        for (index, lifetime) in lifetimes.into_iter().enumerate() {
+            let span = self.span(lifetime.from, lifetime.until);
+            let stood = vec![Stood { span, state: State::Writable }];
+            servers.push(Server { name: name_of_process(index), stood });
         }
         servers
-            .into_iter()
-            .map(|(name, stood)| Server { name: name.to_owned(), stood: joined(stood) })
-            .collect()
     }
 
-    /// From the run ids of those that acknowledged: each start of a Redis makes another process.
-    fn met_servers(&self) -> Vec<Server> {
-        let mut met: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-        for write in self.ledger.writes.iter().filter(|write| write.is_acknowledged()) {
-            if let Some(run_id) = &write.run_id {
-                let (first, last) =
-                    met.entry(run_id).or_insert((write.answered_unix_ns, write.answered_unix_ns));
-                *first = (*first).min(write.answered_unix_ns);
-                *last = (*last).max(write.answered_unix_ns);
-            }
-        }
-        let mut spans: Vec<(u64, u64)> = met.into_values().collect();
-        spans.sort_unstable();
-        let server = |(number, (first, last)): (usize, (u64, u64))| Server {
-            name: name_of_process(number),
-            stood: vec![Stood { span: self.span(first, last), state: State::Writable }],
-        };
-        spans.into_iter().enumerate().map(server).collect()
-    }
-
-    /// The first `+sdown`, `+odown` and `+switch-master` for each master.
+    /// Returns the first `+sdown`, `+odown` and `+switch-master` for each master.
     fn sentinel_events(&self) -> Vec<Event> {
-        let mut known = BTreeSet::new();
-        let published = self.observed.into_iter().flat_map(|observed| &observed.published);
-        published
-            .filter_map(|published| {
-                let words: Vec<&str> = published.message.split(' ').collect();
-                let (kind, master) = match (published.channel.as_str(), words.as_slice()) {
-                    ("+sdown", ["master", _, host, ..]) => (EventKind::SubjectivelyDown, host),
-                    ("+odown", ["master", _, host, ..]) => (EventKind::ObjectivelyDown, host),
-                    ("+switch-master", [_, _, _, host, _]) => (EventKind::SwitchMaster, host),
-                    _ => return None,
-                };
-                let master = master
-                    .split('.')
-                    .next()
-                    .filter(|name| name.parse::<u8>().is_err())
-                    .unwrap_or(master);
-                let sentinel = &published.sentinel;
-                let what = match kind {
-                    EventKind::SwitchMaster => format!("the {sentinel} names {master} as master"),
-                    EventKind::ObjectivelyDown => agreement(&published.message, master),
-                    _ => format!("the {sentinel} counts {master} as down"),
-                };
-                known.insert((kind, master.to_owned())).then(|| Event {
-                    at: self.at(published.at_unix_ns),
-                    kind,
-                    what,
-                })
-            })
-            .collect()
+        let Some(observed) = self.observed else { return Vec::new() };
+
+        let mut listed = BTreeSet::new();
+        let mut events = Vec::new();
+        for published in &observed.published {
+            let Some((kind, master)) = parse_sentinel_message(published) else { continue };
+            if !listed.insert((kind, master)) {
+                continue;
+            }
+
+            let sentinel = &published.sentinel;
+            let what = match kind {
+                EventKind::SwitchMaster => format!("the {sentinel} names {master} as master"),
+                EventKind::ObjectivelyDown => describe_agreement(&published.message, master),
+                _ => format!("the {sentinel} counts {master} as down"),
+            };
+            events.push(Event { at: from_unix_ns(&self.clock, published.at_unix_ns), kind, what });
+        }
+        events
+    }
+
+    /// Returns the event at which the server began to accept writes after the fault, if it did.
+    fn became_writable(&self, server: &Server, first_fault: Duration) -> Option<Event> {
+        // The state at the first poll is not a change.
+        let initial_states = usize::from(self.observed.is_some());
+        let mut changes = server.stood.iter().skip(initial_states);
+        let writable = changes
+            .find(|stood| stood.state == State::Writable && stood.span.from > first_fault)?;
+
+        let what = format!("{} takes writes", server.name);
+        Some(Event { at: writable.span.from, kind: EventKind::Writable, what })
     }
 }
 
-/// Clients know a Redis only by its run id, so the name says in which order they met it.
+/// Returns the last time at which anything changed.
+fn last_change(
+    servers: &[Server],
+    events: &[Event],
+    outage: Option<&Outage>,
+    two_masters: Option<&TwoMasters>,
+) -> Option<Duration> {
+    let states = servers.iter().flat_map(|server| &server.stood);
+    let mut times: Vec<Duration> = states.map(|stood| stood.span.from).collect();
+    times.extend(events.iter().map(|event| event.at));
+    times.extend(outage.map(|outage| outage.span.until));
+    times.extend(two_masters.map(|two_masters| two_masters.span.until));
+    times.into_iter().max()
+}
+
+/// Names a Redis by the order in which the clients met it, because they know only its run id.
 fn name_of_process(index: usize) -> String {
     match index {
         0 => "the original Redis".to_owned(),
@@ -442,8 +527,25 @@ fn name_of_process(index: usize) -> String {
     }
 }
 
-/// A message of `+odown` ends in the votes and the quorum: `#quorum 3/2`.
-fn agreement(message: &str, master: &str) -> String {
+/// Returns the kind of a Sentinel's message and the master that it is about; `None` for a message
+/// that the history does not show.
+fn parse_sentinel_message(published: &Published) -> Option<(EventKind, &str)> {
+    let words: Vec<&str> = published.message.split(' ').collect();
+    let (kind, host) = match (published.channel.as_str(), words.as_slice()) {
+        ("+sdown", ["master", _, host, ..]) => (EventKind::SubjectivelyDown, *host),
+        ("+odown", ["master", _, host, ..]) => (EventKind::ObjectivelyDown, *host),
+        ("+switch-master", [_, _, _, host, _]) => (EventKind::SwitchMaster, *host),
+        _ => return None,
+    };
+
+    // A DNS name is cut to its first label, and an IP address stays whole.
+    let first_label = host.split('.').next().unwrap_or(host);
+    let is_ip_address = first_label.parse::<u8>().is_ok();
+    Some((kind, if is_ip_address { host } else { first_label }))
+}
+
+/// Describes an `+odown` message, which ends in the votes and the quorum: `#quorum 3/2`.
+fn describe_agreement(message: &str, master: &str) -> String {
     match message.split_once("#quorum ").and_then(|(_, numbers)| numbers.split_once('/')) {
         Some((votes, quorum)) => {
             format!("the Sentinels agree that {master} is down: votes {votes}, quorum {quorum}")
@@ -452,58 +554,44 @@ fn agreement(message: &str, master: &str) -> String {
     }
 }
 
-/// When each server began to accept writes after the fault. Its state at the first poll does not
-/// count.
-fn began_to_write(
-    servers: &[Server],
-    broken: Duration,
-    observed: bool,
-) -> impl Iterator<Item = Event> {
-    servers.iter().filter_map(move |server| {
-        let later = |stood: &&Stood| stood.state == State::Writable && stood.span.from > broken;
-        let at = server.stood.iter().skip(usize::from(observed)).find(later)?.span.from;
-        Some(Event { at, kind: EventKind::Writable, what: format!("{} takes writes", server.name) })
-    })
-}
-
-/// In order, each until the next one begins; the shortest give way where there are too many.
-fn joined(mut all: Vec<Stood>) -> Vec<Stood> {
-    all.sort_by_key(|stood| stood.span.from);
-    for next in 1..all.len() {
-        // Silence is known only when a question has waited for its answer: it began when the last
-        // one had come.
-        if all[next].state == State::Silent {
-            all[next].span.from = all[next - 1].span.until;
+/// Sorts the states of a server, closes the gaps between them, and merges equal neighbours. If
+/// there are more than [`MAX_STATES`], the shortest become part of the state before them.
+fn merge_states(mut states: Vec<Stood>) -> Vec<Stood> {
+    states.sort_by_key(|stood| stood.span.from);
+    for next in 1..states.len() {
+        if states[next].state == State::Silent {
+            // Silence is noticed only when a poll times out. It began after the last answer.
+            states[next].span.from = states[next - 1].span.until;
         } else {
-            all[next - 1].span.until = all[next].span.from;
+            states[next - 1].span.until = states[next].span.from;
         }
     }
-    let mut times: Vec<Duration> = all.iter().map(|stood| stood.span.time()).collect();
-    times.sort_unstable_by(|one, other| other.cmp(one));
-    let shortest = times.get(STOOD).copied();
-    let mut joined: Vec<Stood> = Vec::new();
-    for stood in all {
-        match joined.last_mut() {
-            Some(last)
-                if last.state == stood.state
-                    || shortest.is_some_and(|shortest| stood.span.time() <= shortest) =>
-            {
+
+    let mut longest_first: Vec<Duration> = states.iter().map(|stood| stood.span.time()).collect();
+    longest_first.sort_unstable_by(|left, right| right.cmp(left));
+    let cutoff = longest_first.get(MAX_STATES).copied();
+
+    let mut merged: Vec<Stood> = Vec::new();
+    for stood in states {
+        let is_too_short = cutoff.is_some_and(|cutoff| stood.span.time() <= cutoff);
+        match merged.last_mut() {
+            Some(last) if last.state == stood.state || is_too_short => {
                 last.span.until = stood.span.until;
             }
-            _ => joined.push(stood),
+            _ => merged.push(stood),
         }
     }
-    joined
+    merged
 }
 
-/// What of a server's times is within the span.
-fn clipped(server: Server, span: Span) -> Option<Server> {
+/// Cuts the states of a server to the span; `None` if no state is left.
+fn clip_server(server: Server, span: Span) -> Option<Server> {
     let stood: Vec<Stood> = server
         .stood
         .into_iter()
         .filter_map(|stood| Some(Stood { span: stood.span.within(span)?, ..stood }))
         .collect();
-    (!stood.is_empty()).then_some(Server { stood, ..server })
+    if stood.is_empty() { None } else { Some(Server { stood, ..server }) }
 }
 
 #[cfg(test)]
@@ -566,7 +654,7 @@ mod tests {
         };
         let ledger = ledger(clock, 10);
         let outages = [Outage { span: Span { from: ms(2000), until: ms(2500) }, recovered: true }];
-        let seen = Seen {
+        let seen = FaultRecords {
             clock,
             events: &events,
             limit: None,
@@ -609,7 +697,7 @@ mod tests {
         let (clock, events) = (Clock::start(), [killed(1990)]);
         let size = |every| {
             let ledger = ledger(clock, every);
-            let seen = Seen {
+            let seen = FaultRecords {
                 clock,
                 events: &events,
                 limit: None,
@@ -630,7 +718,7 @@ mod tests {
 
     #[test]
     fn where_nothing_was_broken_there_is_nothing_to_tell() {
-        let seen = Seen {
+        let seen = FaultRecords {
             clock: Clock::start(),
             events: &[],
             limit: None,
@@ -678,7 +766,7 @@ mod tests {
             spans: seen.into_iter().map(span).collect(),
             published: published.into(),
         };
-        let seen = Seen {
+        let seen = FaultRecords {
             clock,
             events: &events,
             limit: None,
@@ -738,6 +826,6 @@ mod tests {
             },
             state: if number.is_multiple_of(2) { State::Writable } else { State::Silent },
         };
-        assert!(joined((0..5000).map(stood).collect()).len() <= STOOD + 1);
+        assert!(merge_states((0..5000).map(stood).collect()).len() <= MAX_STATES + 1);
     }
 }

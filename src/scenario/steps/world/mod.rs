@@ -30,18 +30,18 @@ use crate::{
 use std::{fmt, sync::Arc};
 use tokio::sync::watch;
 
-/// The state of one scenario.
+/// The state of one scenario. Every step function gets it as its first argument.
 pub struct World {
     pub(crate) stage: Stage,
     pub(super) data: Data,
     pub(crate) fault: Timeline,
-    /// What any manifests' Redis keeps.
+    /// The survival engine, which writes data, injects faults and finds lost writes.
     pub(super) engine: Engine,
     pub(super) applications: Applications,
     pub(super) recommendations: Recommendations,
-    /// The index of the step that runs.
+    /// The index of the current step.
     pub(crate) step: usize,
-    /// How many steps up to that one the team's code has added to the scenario.
+    /// The number of steps that the user's own code has inserted up to the current step.
     pub(super) inserted: usize,
     pub(crate) grounds: grounds::Grounds,
     pub(crate) state: state::State,
@@ -56,7 +56,7 @@ impl fmt::Debug for World {
 }
 
 impl World {
-    /// The world of a case, before its first step.
+    /// Creates the state of a case before its first step.
     #[must_use]
     pub fn of(case: Case, places: Arc<Places>, evidence: Evidence) -> Self {
         Self {
@@ -73,70 +73,71 @@ impl World {
         }
     }
 
-    /// Goes on to the step that has this index in the feature's scenario.
+    /// Advances to the step that has this index in the feature file's scenario.
     pub(crate) fn go_to(&mut self, index: usize) {
         self.step = index + self.inserted;
         self.stage.assumed.begin_step();
     }
 
-    /// The index of the present step in the feature's scenario.
+    /// Returns the index of the current step in the feature file's scenario.
     pub(crate) fn written_step(&self) -> usize {
         self.step - self.inserted
     }
 
-    /// Where this scenario's evidence goes.
+    /// Returns the store for this scenario's evidence.
     #[must_use]
     pub fn evidence(&self) -> &Evidence {
         self.stage.evidence()
     }
 
-    /// Whether the case is no mutant's, or its mutant has changed something.
+    /// Whether the case's mutant has changed something. Also true for a case without a mutant.
     #[must_use]
     pub fn mutated(&self) -> bool {
         self.stage.mutated
     }
 
-    /// The failure of a step, in the light of what the run assumed.
+    /// Reassesses the failure of a step, which an assumption of the run or a crashing exporter may
+    /// have caused.
     pub(crate) fn explained(&self, failure: Failure) -> Failure {
-        let is_of_start = self.has_only_files()
-            || self
-                .stage
-                .case
-                .scenario
-                .steps
-                .get(self.step)
-                .is_some_and(|step| Property::StartsRedis.is_of(step));
-        self.stage.blame_exporter(assumed::hold_failure(&self.stage, failure, is_of_start))
+        let current_step = self.stage.case.scenario.steps.get(self.step);
+        let is_start_failure = self.has_only_files()
+            || current_step.is_some_and(|step| Property::StartsRedis.is_of(step));
+
+        let failure = assumed::hold_failure(&self.stage, failure, is_start_failure);
+        self.stage.blame_exporter(failure)
     }
 
     /// Whether an exporter crashes here that another attempt would leave out.
     pub(crate) async fn has_crashing_exporter(&mut self) -> bool {
-        self.stage.find_crashing_exporters().await.unwrap_or_else(|failure| {
-            self.evidence()
-                .timeline("exporters", serde_json::json!({ "error": failure.to_string() }));
-            false
-        })
+        match self.stage.find_crashing_exporters().await {
+            Ok(is_crashing) => is_crashing,
+            Err(failure) => {
+                let details = serde_json::json!({ "error": failure.to_string() });
+                self.evidence().timeline("exporters", details);
+                false
+            }
+        }
     }
 
-    /// What was noted.
+    /// Returns the notes that the report shows beside the outcome.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         self.stage.notes.clone()
     }
 
-    /// Which fixtures helped.
+    /// Returns the example programs that ran in place of images.
     #[must_use]
     pub fn fixtures(&self) -> Vec<String> {
         self.stage.fixtures.clone()
     }
 
-    /// The progress of the clients that keep writing, if there are any.
+    /// Returns the progress of the clients that keep writing; `None` if there are none.
     #[must_use]
     pub fn clients(&self) -> Option<watch::Receiver<Progress>> {
         self.engine.run.as_ref().filter(|run| run.has_own_clients())?.write_progress()
     }
 
-    /// Ends what the scenario itself does, and gathers what the target knows.
+    /// Stops the scenario's own code and clients, and collects evidence from the target.
     pub async fn gather(&mut self) {
         own::end_own_code(self).await;
         if let Some(run) = self.engine.stop(self.stage.evidence()).await {
@@ -151,7 +152,8 @@ impl World {
         self.stage.standing().is_some()
     }
 
-    /// Where it runs, and the container of Redis there as it is now, as far as there are any.
+    /// Returns the target, and the current Redis container if there is one. `None` if nothing runs
+    /// yet.
     pub async fn look(&mut self) -> Option<(Arc<dyn Target>, Option<ContainerRef>)> {
         let target = Arc::clone(self.stage.standing()?);
         Some((target, self.stage.redis_container().await.ok()))
@@ -160,25 +162,25 @@ impl World {
     /// Takes the target down.
     ///
     /// # Errors
-    /// A failure when something of it stays.
+    /// Fails if something of the target cannot be removed.
     pub async fn down(&mut self) -> Step {
         self.stage.down().await
     }
 
-    /// Takes the target down, and keeps the outcome unless that fails; what went wrong before
-    /// counts more.
+    /// Takes the target down, and returns the final outcome of the scenario. A failure to take it
+    /// down replaces `outcome`, unless the scenario had already failed.
     pub async fn leave(&mut self, outcome: Outcome) -> Outcome {
-        match (self.down().await, &outcome) {
-            (
-                Err(failure),
-                Outcome::Passed | Outcome::Unsupported { .. } | Outcome::Skipped { .. },
-            ) => failure.at("taking the scenario down".into()),
-            (Err(failure), Outcome::Failed { .. } | Outcome::Broken { .. }) => {
-                self.evidence()
-                    .timeline("down", serde_json::json!({ "error": failure.to_string() }));
+        let Err(failure) = self.down().await else { return outcome };
+
+        match outcome {
+            Outcome::Passed | Outcome::Unsupported { .. } | Outcome::Skipped { .. } => {
+                failure.at("taking the scenario down".into())
+            }
+            Outcome::Failed { .. } | Outcome::Broken { .. } => {
+                let details = serde_json::json!({ "error": failure.to_string() });
+                self.evidence().timeline("down", details);
                 outcome
             }
-            (Ok(()), _) => outcome,
         }
     }
 }

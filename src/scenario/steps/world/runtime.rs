@@ -1,5 +1,7 @@
-//! Gives every step the scenario's one [`Run`], which knows the deployment, its login and its
-//! health.
+//! Gives steps access to the running deployment.
+//!
+//! A scenario has one [`Run`], which knows the deployment's servers, their login and their health.
+//! It is started when the first step needs it.
 
 use crate::{
     base::wait::{Look, Until},
@@ -12,7 +14,7 @@ use crate::{
     survival::{
         Event,
         observation::Settling,
-        run::{Goal, Run, peers},
+        run::{Goal, Plan, Run, peers},
         traffic::{Endpoint, Limits},
         view::{Member, Topology},
     },
@@ -23,6 +25,10 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+
+/// The minimum time to wait for a Service to answer.
+const MIN_SERVICE_TIMEOUT: Duration = Duration::from_secs(5);
+const SERVICE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running Redis or Sentinel, with its address and login.
 #[derive(Clone, Debug)]
@@ -43,11 +49,10 @@ pub(in crate::scenario::steps) struct Instance {
 impl Instance {
     pub(in crate::scenario::steps) fn of(run: &Run, member: &Member) -> Step<Self> {
         let deployment = &run.deployment;
-        let (container, endpoint) = (deployment.container(member), deployment.endpoint(member)?);
         Ok(Self {
             name: member.pod.clone(),
-            container,
-            endpoint,
+            container: deployment.container(member),
+            endpoint: deployment.endpoint(member)?,
             host: deployment.host(member),
             server: deployment.server(member)?.role.clone(),
             is_sentinel: member.is_sentinel,
@@ -55,20 +60,21 @@ impl Instance {
         })
     }
 
-    /// The line that gives it this setting, or else its container.
+    /// Returns the line of the manifests that has this setting, or else that of the container.
     pub(in crate::scenario::steps) fn place_of_setting(&self, name: &str) -> Place {
         self.server.place_of_setting(name)
     }
 
-    /// ` on redis-1` for a message, unless it is the only one of these.
-    pub(in crate::scenario::steps) fn among(&self, all: &[Self]) -> String {
-        if all.len() > 1 { format!(" on {}", self.name) } else { String::new() }
+    /// Returns a suffix such as ` on redis-1` for a message. It is empty if `instances` has only
+    /// one.
+    pub(in crate::scenario::steps) fn among(&self, instances: &[Self]) -> String {
+        if instances.len() > 1 { format!(" on {}", self.name) } else { String::new() }
     }
 }
 
 impl World {
-    /// The run for the applied manifests, started at the first call. Fails if no master accepts
-    /// writes by then.
+    /// Returns the run for the applied manifests. The first call starts it, and fails if no master
+    /// accepts writes in time. Later calls reload it if the manifests or the client have changed.
     pub(in crate::scenario::steps) async fn run(&mut self) -> Step<Rc<Run>> {
         let Some(mut run) = self.engine.run.clone() else {
             let limit = if self.stage.case.tests_one_redis() {
@@ -78,26 +84,28 @@ impl World {
             };
             return Box::pin(start(self, limit)).await;
         };
+
         // An upgrade changes the manifests itself.
-        let is_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?)
+        let is_plan_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?)
             || self.stage.case.injected().any(Event::changes_manifests);
-        let (plan, client) = if is_current && self.data.has_client(&run.deployment.client) {
-            (None, None)
-        } else {
-            (if is_current { None } else { Some(deploy::plan(self)?) }, Some(self.client().await?))
-        };
+        let keeps_client = is_plan_current && self.data.has_client(&run.deployment.client);
+        let new_plan = if is_plan_current { None } else { Some(deploy::plan(self)?) };
+        let new_client = if keeps_client { None } else { Some(self.client().await?) };
+
+        // Reloading needs the only reference. So while a step holds the run, nothing changes it.
         self.engine.run = None;
-        // Within a step that holds the run, nothing changes it.
         let reloaded = match Rc::get_mut(&mut run) {
-            Some(run) => run.reload(plan, client).await,
+            Some(run) => run.reload(new_plan, new_client).await,
             None => Ok(()),
         };
         self.engine.run = Some(Rc::clone(&run));
-        Ok(reloaded.map(|()| run)?)
+
+        reloaded?;
+        Ok(run)
     }
 
-    /// Waits until every Redis pod is ready and Redis answers through its Service; by default for
-    /// as long as the manifests allow.
+    /// Waits until every Redis pod is ready and Redis answers through its Service. Without a
+    /// `limit`, waits as long as the manifests allow.
     pub(crate) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> Step {
         if self.engine.run.is_some() {
             return await_ready(self, limit).await;
@@ -106,7 +114,7 @@ impl World {
             .await
     }
 
-    /// A Service follows its ready pods a moment later.
+    /// Waits until Redis answers through its Service, which learns of ready pods a moment late.
     pub(in crate::scenario::steps) async fn service_answers(
         &mut self,
         run: &Run,
@@ -119,62 +127,46 @@ impl World {
             ));
             return Ok(());
         };
-        let poll = || async {
-            let reply = run
-                .deployment
-                .client
-                .command_within(&service, &["PING"], Limits::THROUGH_SERVICE)
-                .await?;
-            // The login may be forbidden to send PING.
-            Ok(if reply.is_pong() || reply.to_string().contains("NOPERM") {
-                Look::Ready(())
-            } else {
-                Look::NotYet(reply.to_string())
-            })
-        };
-        Until::within(limit.max(Duration::from_secs(5)))
-            .every(Duration::from_millis(5))
-            .met(format!("PONG from {service}"), poll)
+
+        Until::within(limit.max(MIN_SERVICE_TIMEOUT))
+            .every(SERVICE_POLL_INTERVAL)
+            .met(format!("PONG from {service}"), || ping_service(run, &service))
             .await
     }
 
-    /// The run, once the servers of a set that can fail over know each other. An earlier fault
-    /// would say nothing about the set.
+    /// Returns the run once the servers of a Sentinel or Cluster deployment know each other. A
+    /// fault before that would say nothing about failover.
     pub(in crate::scenario::steps) async fn steady_run(&mut self) -> Step<Rc<Run>> {
         let run = self.run().await?;
-        if !run.has_faults()
-            && matches!(run.view().topology(), Topology::Sentinel | Topology::Cluster)
-        {
-            let settling = run.await_steady_state().await?;
-            if !settling.problems.is_empty() {
-                return Err(diagnose::unhealthy(
-                    self,
-                    &run,
-                    "the deployment is not healthy before any fault",
-                    settling,
-                )
-                .await
-                .blocked());
-            }
+        if run.has_faults() {
+            return Ok(run);
         }
+        let can_fail_over = matches!(run.view().topology(), Topology::Sentinel | Topology::Cluster);
+        if !can_fail_over {
+            return Ok(run);
+        }
+
+        let settling = run.await_steady_state().await?;
+        let message = "the deployment is not healthy before any fault";
+        self.is_settled(&run, message, settling).await.map_err(Failure::blocked)?;
         Ok(run)
     }
 
-    /// Fails with the findings for the problems that a wait ended with.
+    /// Fails with `message` and a diagnosis if a wait has ended with problems.
     pub(in crate::scenario::steps) async fn is_settled(
         &mut self,
         run: &Run,
-        what: &str,
+        message: &str,
         settling: Settling,
     ) -> Step {
         if settling.problems.is_empty() {
             Ok(())
         } else {
-            Err(diagnose::unhealthy(self, run, what, settling).await)
+            Err(diagnose::unhealthy(self, run, message, settling).await)
         }
     }
 
-    /// The address and login of the master, in this database.
+    /// Returns the address and login of the current master, with this database selected.
     pub(crate) async fn endpoint(&mut self, database: u64) -> Step<Endpoint> {
         let database = u32::try_from(database)
             .map_err(|_| Failure::broken(format!("{database} is no database number")))?;
@@ -185,7 +177,7 @@ impl World {
         Ok(run.deployment.endpoint(&run.master())?.database(database))
     }
 
-    /// The master of each shard.
+    /// Returns the current master of each shard.
     pub(in crate::scenario::steps) async fn every_master(&mut self) -> Step<Vec<Instance>> {
         let run = self.run().await?;
         if run.has_faults() {
@@ -194,7 +186,8 @@ impl World {
         run.shard_masters().iter().map(|master| Instance::of(&run, master)).collect()
     }
 
-    /// The master of the first shard, for a check that cannot ask the others.
+    /// Returns the master of the first shard, for a check that cannot ask the others. Records that
+    /// they were left out.
     pub(in crate::scenario::steps) async fn first_master(&mut self) -> Step<Instance> {
         let mut masters = self.every_master().await?.into_iter();
         let first = masters.next().ok_or_else(|| Failure::broken("no master accepts writes"))?;
@@ -207,46 +200,45 @@ impl World {
         Ok(first)
     }
 
-    /// Every Redis. Fails if one is missing, because nothing would be proven of it.
+    /// Returns every Redis. Fails if one is missing, because a check would prove nothing about it.
     pub(in crate::scenario::steps) async fn every_redis(&mut self) -> Step<Vec<Instance>> {
         instances(self, false).await
     }
 
+    /// Returns every Sentinel. Fails if one is missing.
     pub(in crate::scenario::steps) async fn every_sentinel(&mut self) -> Step<Vec<Instance>> {
         instances(self, true).await
     }
 }
 
-/// `limit` is how long the pods may take; without it, as long as their manifests allow.
+/// Starts the scenario's run. `limit` is how long the pods may take to start; without it, as long
+/// as their manifests allow.
 async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
     world.stage.has_images_for_redis()?;
     let plan = deploy::plan(world)?;
-    let mut servers = peers(&plan.roles, &plan.redis)
-        .into_iter()
-        .filter_map(|(server, _)| plan.set.get(&server.id.workload));
-    if let Some((place, reason)) = servers.find_map(Object::obstacle) {
-        return Err(Failure::skipped(reason).standing_at([place]));
-    }
+    skip_if_untestable(&plan)?;
+
     let workloads = peers(&plan.roles, &plan.redis)
         .iter()
         .map(|(server, _)| server.id.workload.clone())
         .collect();
-    let (missing_tool, target, client) = (
-        world.stage.missing_tool(workloads).await?,
-        world.stage.target().await?,
-        world.client().await?,
-    );
+    let missing_tool = world.stage.missing_tool(workloads).await?;
+    let target = world.stage.target().await?;
+    let client = world.client().await?;
+
     // A scenario that applies the manifests in a `When` step tests its own order.
     let chooses_order = !world.fault.has_acted_before(world.step);
     let started = async move {
         let run = Run::start(plan, target, client, limit).await?;
         if chooses_order { run.start_in_order(limit).await } else { Ok(run) }
     };
+    // Stop waiting if a start script keeps calling a tool that its stand-in lacks.
     let run = tokio::select! {
         run = Box::pin(started) => Rc::new(run?),
-        missing = missing_tool => return Err(missing?),
+        failure = missing_tool => return Err(failure?),
     };
     Box::pin(interventions::record(world, &run)).await;
+
     if limit.is_none() {
         judge::explain_crashes(world, &run).await?;
         if !run.is_writable() {
@@ -257,58 +249,90 @@ async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
         let before = run.observation.borrow().before.clone();
         return Err(diagnose::unhealthy(world, &run, &run.readiness(), before).await);
     }
+
     Ok(Rc::clone(world.engine.run.insert(run)))
 }
 
+/// Skips the scenario if a server would not behave here as it does when it is deployed.
+fn skip_if_untestable(plan: &Plan) -> Step {
+    for (server, _) in peers(&plan.roles, &plan.redis) {
+        let workload = plan.set.get(&server.id.workload);
+        if let Some((place, reason)) = workload.and_then(Object::obstacle) {
+            return Err(Failure::skipped(reason).standing_at([place]));
+        }
+    }
+    Ok(())
+}
+
 async fn await_ready(world: &mut World, limit: Option<Duration>) -> Step {
-    let (began, limit) = (Instant::now(), limit.map_or_else(|| world.stage.start_limit(), Ok)?);
+    let began = Instant::now();
+    let limit = match limit {
+        Some(limit) => limit,
+        None => world.stage.start_limit()?,
+    };
+    let time_left = || limit.saturating_sub(began.elapsed());
+
     let run = if world.engine.run.is_some() {
         world.run().await?
     } else {
         Box::pin(start(world, Some(limit))).await?
     };
-    let settling = run.await_goal(Goal::Ready, Some(limit.saturating_sub(began.elapsed()))).await?;
+    let settling = run.await_goal(Goal::Ready, Some(time_left())).await?;
     if !settling.problems.is_empty() {
         return Err(diagnose::unhealthy(world, &run, &run.readiness(), settling).await);
     }
-    sidecars_run(world, &run).await?;
-    world.service_answers(&run, limit.saturating_sub(began.elapsed())).await
+
+    await_sidecars(world, &run).await?;
+    world.service_answers(&run, time_left()).await
 }
 
-/// Fails if another container keeps a pod out of its Services.
-async fn sidecars_run(world: &mut World, run: &Run) -> Step {
-    if run
-        .view()
-        .members
-        .iter()
-        .all(|member| member.blocked_sidecar.is_none() && !member.is_unready_after_restart())
-    {
+/// Sends one `PING` through the Service.
+async fn ping_service(run: &Run, service: &Endpoint) -> Step<Look<()>> {
+    let client = &run.deployment.client;
+    let reply = client.command_within(service, &["PING"], Limits::THROUGH_SERVICE).await?;
+
+    // The login may be forbidden to send PING.
+    let is_from_redis = reply.is_pong() || reply.to_string().contains("NOPERM");
+    Ok(if is_from_redis { Look::Ready(()) } else { Look::NotYet(reply.to_string()) })
+}
+
+/// Waits for the sidecars. Fails if one of them keeps a pod out of its Services.
+async fn await_sidecars(world: &mut World, run: &Run) -> Step {
+    let is_blocked =
+        |member: &Member| member.blocked_sidecar.is_some() || member.is_unready_after_restart();
+    if !run.view().members.iter().any(is_blocked) {
         return Ok(());
     }
     run.await_sidecars().await?;
+
     for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
         let workload = &run.deployment.server(member)?.role.id.workload;
-        if let Some(without) = member
-            .blocked_sidecar
-            .as_ref()
-            .and_then(|name| run.plan.applied.left_out(workload, name))
+        if let Some(sidecar) = &member.blocked_sidecar
+            && let Some(left_out) = run.plan.applied.left_out(workload, sidecar)
         {
-            return Err(obstacles::missing_image(without, &without.container));
+            return Err(obstacles::missing_image(left_out, &left_out.container));
         }
     }
-    judge::explain_crashes(world, run).await?.map_or(Ok(()), Err)
+
+    match judge::explain_crashes(world, run).await? {
+        Some(crash) => Err(crash),
+        None => Ok(()),
+    }
 }
 
+/// Returns all Sentinels or all Redis servers. Fails unless the expected number of them runs.
 async fn instances(world: &mut World, are_sentinels: bool) -> Step<Vec<Instance>> {
     let run = world.run().await?;
     let mut members = run.poll().await?.members;
     members.retain(|member| {
-        member.is_sentinel == are_sentinels && !member.terminating && !member.ip.is_empty()
+        let is_running = !member.terminating && !member.ip.is_empty();
+        member.is_sentinel == are_sentinels && is_running
     });
-    let (wanted, what) =
-        (run.expected_pods(are_sentinels), if are_sentinels { "Sentinels" } else { "Redis" });
-    if members.len() != wanted {
-        return Err(Failure::broken(format!("{} of {wanted} {what} are running", members.len())));
+
+    let expected = run.expected_pods(are_sentinels);
+    if members.len() != expected {
+        let kind = if are_sentinels { "Sentinels" } else { "Redis" };
+        return Err(Failure::broken(format!("{} of {expected} {kind} are running", members.len())));
     }
     members.iter().map(|member| Instance::of(&run, member)).collect()
 }

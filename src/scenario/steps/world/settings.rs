@@ -42,103 +42,118 @@ const DEFAULTS: [(&str, &str); 17] = [
 ];
 
 impl World {
-    /// `None` if its version has no setting of that name. A value that cannot be found out gives no
-    /// verdict.
+    /// Returns the value of a setting; `None` if the server's version has no setting of that name.
+    /// If the value cannot be found out, the step is inconclusive.
     pub(in crate::scenario::steps) async fn setting_of(
         &mut self,
         instance: &Instance,
         name: &str,
     ) -> Step<Option<String>> {
-        let unknown = |why: &str| format!("the value of {name} is unknown{why}");
+        let unknown = format!("the value of {name} is unknown");
         if instance.is_sentinel {
-            return setting_of_sentinel(self, instance, name)
-                .await
-                .map_err(|failure| failure.undecided_if(Some(unknown(""))));
+            let value = setting_of_sentinel(self, instance, name).await;
+            return value.map_err(|failure| failure.undecided_if(Some(unknown)));
         }
+
         let reply = self.reply(&instance.endpoint, &["CONFIG", "GET", name]).await;
-        let refusal = match reply.map_err(|failure| failure.undecided_if(Some(unknown(""))))?.answer
-        {
+        let reply = reply.map_err(|failure| failure.undecided_if(Some(unknown.clone())))?;
+        let refusal = match reply.answer {
             Answer::Value(value) => return only_value(&value.to_json(), name),
             Answer::Refused(reason) => reason,
             Answer::Unknown(reason) => {
-                return Err(Failure::violated(format!(
-                    "CONFIG GET {name} gets no answer: {reason}"
-                ))
-                .titled(&format!("CONFIG GET {name} gets no answer")));
+                let title = format!("CONFIG GET {name} gets no answer");
+                return Err(Failure::violated(format!("{title}: {reason}")).titled(&title));
             }
         };
-        if let Some((_, field)) = IN_INFO.iter().find(|(setting, _)| *setting == name)
-            && let Some(info) = self.reply(&instance.endpoint, &["INFO"]).await?.text()
-            && let Some(value) = replies::field(&info, field)
-        {
-            return Ok(Some(
-                if field.ends_with("_enabled") {
-                    if value == "1" { "yes" } else { "no" }
-                } else {
-                    value
-                }
-                .to_owned(),
-            ));
+
+        if let Some(value) = setting_from_info(self, instance, name).await? {
+            return Ok(Some(value));
         }
-        let written = written_setting(self, &instance.server, name);
-        let value = written.map_err(|why| {
-            Failure::broken(unknown(&format!(", since CONFIG GET is refused and {why}: {refusal}")))
+
+        let value = setting_from_manifests(self, &instance.server, name).map_err(|why| {
+            Failure::broken(format!("{unknown}, since CONFIG GET is refused and {why}: {refusal}"))
         })?;
         self.stage.note(format!("CONFIG GET is refused, so {name} was read from the manifests"));
         Ok(Some(value))
     }
 }
 
-/// As `CONFIG GET` would give it.
-fn written_setting(world: &World, server: &roles::Server, name: &str) -> Result<String, String> {
+/// Reads a setting from `INFO`, in the format of `CONFIG GET`. `None` if `INFO` does not show it.
+async fn setting_from_info(
+    world: &mut World,
+    instance: &Instance,
+    name: &str,
+) -> Step<Option<String>> {
+    let Some(field) = look_up(&IN_INFO, name) else { return Ok(None) };
+    let reply = world.reply(&instance.endpoint, &["INFO"]).await?;
+    let Some(info) = reply.text() else { return Ok(None) };
+    let Some(value) = replies::field(&info, field) else { return Ok(None) };
+
+    if field.ends_with("_enabled") {
+        let yes_or_no = if value == "1" { "yes" } else { "no" };
+        return Ok(Some(yes_or_no.to_owned()));
+    }
+    Ok(Some(value.to_owned()))
+}
+
+/// Reads a setting from the manifests or takes its default, in the format of `CONFIG GET`. The
+/// error says why the value is unknown.
+fn setting_from_manifests(
+    world: &World,
+    server: &roles::Server,
+    name: &str,
+) -> Result<String, String> {
     let config = &server.config;
     if let Some(unknown) = config.unknown(name) {
         return Err(unknown.why);
     }
+
     let roles = world.stage.roles().map_err(|failure| failure.to_string())?;
     let value = match name {
-        "save" => Some(
-            config
+        "save" => {
+            let save_points: Vec<String> = config
                 .saves()
                 .iter()
                 .map(|(seconds, changes)| format!("{seconds} {changes}"))
-                .collect::<Vec<_>>()
-                .join(" "),
-        ),
-        "dir" => roles
-            .redis
-            .iter()
-            .find(|redis| redis.server.id == server.id)
-            .map(|redis| redis.data.dir.clone()),
+                .collect();
+            Some(save_points.join(" "))
+        }
+        "dir" => {
+            let redis = roles.redis.iter().find(|redis| redis.server.id == server.id);
+            redis.map(|redis| redis.data.dir.clone())
+        }
         "maxmemory" => config.bytes(name).map(|bytes| bytes.to_string()),
         _ => config.setting(name).map(|setting| setting.values.join(" ")),
     };
-    let default = || {
-        DEFAULTS.iter().find(|(setting, _)| *setting == name).map(|(_, value)| (*value).to_owned())
-    };
-    value.or_else(default).ok_or_else(|| "the manifests do not set it".to_owned())
+
+    value
+        .or_else(|| look_up(&DEFAULTS, name).map(str::to_owned))
+        .ok_or_else(|| "the manifests do not set it".to_owned())
 }
 
-/// A setting of the master that it watches, such as `quorum`, or else one of its own.
+fn look_up(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
+    table.iter().find(|(setting, _)| *setting == name).map(|(_, value)| *value)
+}
+
+/// Reads a setting of the masters that a Sentinel monitors, such as `quorum`, or else a setting of
+/// the Sentinel itself.
 async fn setting_of_sentinel(
     world: &mut World,
     instance: &Instance,
     name: &str,
 ) -> Step<Option<String>> {
-    let masters = world.command(&instance.endpoint, &["SENTINEL", "MASTERS"]).await?;
-    let of_master = |master: &Value| {
-        master.as_array()?.chunks_exact(2).find(|pair| pair[0] == name)?[1]
-            .as_str()
-            .map(str::to_owned)
-    };
+    let reply = world.command(&instance.endpoint, &["SENTINEL", "MASTERS"]).await?;
+    let masters = reply.as_array().map(Vec::as_slice).unwrap_or_default();
     let mut values: Vec<String> =
-        masters.as_array().into_iter().flatten().filter_map(of_master).collect();
+        masters.iter().filter_map(|master| field_of_master(master, name)).collect();
     values.dedup();
+
     match values.len() {
-        0 => only_value(
-            &world.command(&instance.endpoint, &["SENTINEL", "CONFIG", "GET", name]).await?,
-            name,
-        ),
+        0 => {
+            let reply =
+                world.command(&instance.endpoint, &["SENTINEL", "CONFIG", "GET", name]).await?;
+            only_value(&reply, name)
+        }
         1 => Ok(values.pop()),
         _ => Err(Failure::broken(format!(
             "{name} differs between the masters of {}; send \"SENTINEL MASTER NAME\"",
@@ -147,7 +162,13 @@ async fn setting_of_sentinel(
     }
 }
 
-/// The value in an answer to `CONFIG GET`.
+/// Returns a field of one entry of `SENTINEL MASTERS`, in which names and values alternate.
+fn field_of_master(master: &Value, name: &str) -> Option<String> {
+    let pair = master.as_array()?.chunks_exact(2).find(|pair| pair[0] == name)?;
+    pair[1].as_str().map(str::to_owned)
+}
+
+/// Returns the single value in a reply to `CONFIG GET`; `None` if the reply is empty.
 fn only_value(answer: &Value, name: &str) -> Step<Option<String>> {
     match answer.as_array().map(Vec::as_slice) {
         Some([]) => Ok(None),

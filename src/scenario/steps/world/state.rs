@@ -1,21 +1,34 @@
-//! What the steps of a built-in system leave for later ones: one value of each type.
+//! Storage in which the steps of a built-in system leave values for later steps, one per type.
 
 use std::{any::Any, cell::OnceCell};
 
-/// A list that grows by a default value at the first use of a type, so that reading needs no
-/// `&mut`.
+/// A map from a type to one value of that type, which starts as the type's default.
+///
+/// It is a linked list of `OnceCell`s, so that the first read can add a value without `&mut`.
 #[derive(Default)]
-pub(crate) struct State(OnceCell<(Box<dyn Any + Send>, Box<Self>)>);
+pub(crate) struct State {
+    first: OnceCell<TypeMapEntry>,
+}
+
+struct TypeMapEntry {
+    value: Box<dyn Any + Send>,
+    rest: Box<State>,
+}
 
 impl State {
     pub(crate) fn get<T: Any + Default + Send>(&self) -> &T {
-        let (value, rest) = self.0.get_or_init(|| (Box::new(T::default()), Box::default()));
+        let TypeMapEntry { value, rest } = self
+            .first
+            .get_or_init(|| TypeMapEntry { value: Box::new(T::default()), rest: Box::default() });
         value.downcast_ref().unwrap_or_else(|| rest.get())
     }
 
     pub(crate) fn get_mut<T: Any + Default + Send>(&mut self) -> &mut T {
+        // Adds the default value if the type has none yet.
         self.get::<T>();
-        let (value, rest) = self.0.get_mut().expect("reading has filled the cell");
+
+        let TypeMapEntry { value, rest } =
+            self.first.get_mut().expect("reading has filled the cell");
         value.downcast_mut().unwrap_or_else(|| rest.get_mut())
     }
 }

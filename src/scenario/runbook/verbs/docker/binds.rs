@@ -1,5 +1,5 @@
-//! The folders that `docker run -v` binds. A pod cannot mount them, so their files are copied in,
-//! and the changed ones out again.
+//! Emulates the bind mounts of `docker run -v`. A pod cannot mount a folder of this machine, so the
+//! files are copied in before the command runs, and the changed ones are copied out afterwards.
 
 use super::{
     super::{
@@ -15,19 +15,23 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// The most bytes and files of a bound folder.
-const MOST_BYTES: u64 = 256 << 20;
-const MOST_FILES: u64 = 5000;
+/// The size limit of a bound folder.
+const MAX_BYTES: u64 = 256 << 20;
+/// The maximum number of files and subfolders in a bound folder.
+const MAX_FILES: u64 = 5000;
 
+/// A folder of this machine that is bound into a container.
 pub(super) struct Bind {
     local: PathBuf,
+    /// The mount path in the container.
     target: String,
     is_read_only: bool,
-    /// The checksums of its files when they were copied in, by path.
-    before: BTreeMap<String, String>,
+    /// The checksums of the files when they were copied in, by relative path.
+    initial_checksums: BTreeMap<String, String>,
 }
 
 impl Bind {
+    /// Checks that `source` can be bound, and creates the folder if it is missing.
     pub(super) fn new(
         call: &Call,
         source: &str,
@@ -36,13 +40,8 @@ impl Bind {
     ) -> Result<Self, Halt> {
         let refused = |why: &str| Halt::refused(format!("run -v {source}:{target}"), why);
         let local = resolved(&call.cwd.join(source));
-        let has_own_data = call
-            .scope
-            .set
-            .bound_data_folders()
-            .iter()
-            .any(|folder| folder.exists() && resolved(folder).starts_with(&local));
-        if has_own_data || is_own_data(call, &local) {
+
+        if contains_own_data(call, &local) || is_own_data(call, &local) {
             return Err(refused(
                 "it holds the data of your own Redis; use `--volumes-from`, or `docker compose \
                  run`",
@@ -53,84 +52,89 @@ impl Bind {
         }
 
         // Docker creates a folder that is missing.
-        let failed = |error: io::Error| Halt::error(format!("{source}: {error}"));
-        fs::create_dir_all(&local).map_err(failed)?;
-        if is_too_large(&local).map_err(failed)? {
+        let io_error = |error: io::Error| Halt::error(format!("{source}: {error}"));
+        fs::create_dir_all(&local).map_err(io_error)?;
+        if is_too_large(&local).map_err(io_error)? {
             return Err(refused(
                 "it is too large to be copied; bind a folder that has only the backup",
             ));
         }
-        Ok(Self { local, target: target.to_owned(), is_read_only, before: BTreeMap::new() })
+
+        let target = target.to_owned();
+        Ok(Self { local, target, is_read_only, initial_checksums: BTreeMap::new() })
     }
 
+    /// Copies the folder's content into the container, and remembers its checksums.
     pub(super) async fn copy_in(
         &mut self,
         call: &Call,
         container: &ContainerRef,
     ) -> Result<(), Halt> {
-        let kind = fs::metadata(&self.local)
+        let metadata = fs::metadata(&self.local)
             .map_err(|error| Halt::error(format!("{}: {error}", self.local.display())))?;
-        up(call, container, &self.local.join("."), &kind, &self.target).await?;
-        self.before = self.checksums(call, container).await?;
+        up(call, container, &self.local.join("."), &metadata, &self.target).await?;
+        self.initial_checksums = self.checksums(call, container).await?;
         Ok(())
     }
 
+    /// Copies new and changed files back to this machine. Fails if a file was deleted.
     pub(super) async fn copy_out(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
+        let before = &self.initial_checksums;
         let after = self.checksums(call, container).await?;
-        if self.is_read_only && after != self.before {
+
+        if self.is_read_only && after != *before {
             return Err(Halt::error(format!(
                 "{}: the command wrote to a folder that is bound with `ro`",
                 self.target
             )));
         }
-        if let Some(deleted) = self.before.keys().find(|file| !after.contains_key(*file)) {
-            return Err(Halt::refused(
-                "run",
-                format!(
-                    "its command deleted {deleted} in a bound folder; do that outside the \
-                     container"
-                ),
-            ));
+        if let Some(deleted) = before.keys().find(|file| !after.contains_key(*file)) {
+            let why = format!(
+                "its command deleted {deleted} in a bound folder; do that outside the container"
+            );
+            return Err(Halt::refused("run", why));
         }
 
-        for file in after.keys().filter(|file| after.get(*file) != self.before.get(*file)) {
-            let local = self.local.join(file);
-            let is_plain = Path::new(file)
-                .components()
-                .all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
-            if is_own_data(call, &local) {
-                return Err(Halt::refused(
-                    "run",
-                    format!("it would write {}, the data of your own Redis", local.display()),
-                ));
+        for (file, checksum) in &after {
+            if before.get(file) != Some(checksum) {
+                let destination = self.checked_destination(call, file)?;
+                down(call, container, &format!("{}/{file}", self.target), &destination).await?;
             }
-            if !is_plain || !resolved(&local).starts_with(&self.local) {
-                return Err(Halt::refused(
-                    "run",
-                    format!(
-                        "it would write {}, which a link leads out of the bound folder",
-                        local.display()
-                    ),
-                ));
-            }
-            down(call, container, &format!("{}/{file}", self.target), &local).await?;
         }
         Ok(())
     }
 
+    /// Returns the local path for a file of the container. Refuses a path in the data of the user's
+    /// own Redis, or outside the bound folder.
+    fn checked_destination(&self, call: &Call, file: &str) -> Result<PathBuf, Halt> {
+        let destination = self.local.join(file);
+        if is_own_data(call, &destination) {
+            let why =
+                format!("it would write {}, the data of your own Redis", destination.display());
+            return Err(Halt::refused("run", why));
+        }
+
+        let only_descends = Path::new(file)
+            .components()
+            .all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
+        if !only_descends || !resolved(&destination).starts_with(&self.local) {
+            let why = format!(
+                "it would write {}, which a link leads out of the bound folder",
+                destination.display()
+            );
+            return Err(Halt::refused("run", why));
+        }
+        Ok(destination)
+    }
+
+    /// Returns the checksums of the folder's files in the container, by relative path.
     async fn checksums(
         &self,
         call: &Call,
         container: &ContainerRef,
     ) -> Result<BTreeMap<String, String>, Halt> {
-        let output = shell(
-            call,
-            container,
-            r#"cd "$1" && find . -type f -exec md5sum {} +"#,
-            [&self.target, ""],
-            b"",
-        )
-        .await?;
+        let script = r#"cd "$1" && find . -type f -exec md5sum {} +"#;
+        let output = shell(call, container, script, [&self.target, ""], b"").await?;
         if output.code != 0 {
             return Err(Halt::Here(format!(
                 "the files of {} cannot be listed: {}",
@@ -138,18 +142,27 @@ impl Bind {
                 String::from_utf8_lossy(&output.stderr).trim()
             )));
         }
+
         let listing = String::from_utf8_lossy(&output.stdout);
         Ok(listing
             .lines()
             .filter_map(|line| line.split_once("  "))
-            .map(|(sum, file)| (file.to_owned(), sum.to_owned()))
+            .map(|(checksum, file)| (file.to_owned(), checksum.to_owned()))
             .collect())
     }
 }
 
+/// Whether an existing data folder of the user's own Redis is inside `local`.
+fn contains_own_data(call: &Call, local: &Path) -> bool {
+    let data_folders = call.scope.set.bound_data_folders();
+    data_folders.iter().any(|folder| folder.exists() && resolved(folder).starts_with(local))
+}
+
 fn is_too_large(top: &Path) -> io::Result<bool> {
-    let (mut bytes, mut files) = (0, 0);
+    let mut bytes = 0;
+    let mut files = 0;
     let mut folders = vec![top.to_owned()];
+
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
@@ -157,9 +170,10 @@ fn is_too_large(top: &Path) -> io::Result<bool> {
             if metadata.is_dir() {
                 folders.push(entry.path());
             }
+
             bytes += metadata.len();
             files += 1;
-            if bytes > MOST_BYTES || files > MOST_FILES {
+            if bytes > MAX_BYTES || files > MAX_FILES {
                 return Ok(true);
             }
         }

@@ -1,4 +1,4 @@
-//! Finds the pods that stand for the services and containers which a command of Docker names.
+//! Resolves the service and container names in a Docker command to the pods that stand for them.
 
 use super::super::{Call, Halt, access, flags::Args};
 use crate::{
@@ -8,40 +8,45 @@ use crate::{
 };
 use serde_json::Value;
 
-/// What the names in a command mean.
+/// Whether the names in a command refer to containers or to services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Naming {
+    /// Plain `docker` takes container names, such as `shop-redis-1`.
     Containers,
+    /// `docker compose` takes service names, such as `redis`.
     Services,
 }
 
 /// One container of a Compose service.
 pub(super) struct Container {
-    /// As Docker calls it.
+    /// The name that Docker would give the container.
     pub(super) name: String,
-    /// Within its service, from 1.
+    /// The container's number within its service, starting at 1.
     number: i64,
+    /// The Deployment that stands for the service.
     pub(super) service: Object,
+    /// The pod as it was when the container was looked up.
     pub(super) pod: Value,
     pub(super) reference: ContainerRef,
 }
 
 impl Container {
-    /// As it was when the container was found.
+    /// Returns the status at the time when the container was looked up.
     pub(super) fn status(&self) -> ContainerStatus<'_> {
         ContainerStatus::of(&self.pod, &self.reference.container)
     }
 
+    /// Fetches the pod again. Returns null if it no longer exists.
     pub(super) async fn current_pod(&self, call: &Call) -> Result<Value, TargetError> {
         Ok(call.target.get(&key_of(&self.pod)).await?.unwrap_or_default())
     }
 
-    /// The `user` of its service, or 0.
+    /// Returns the `user` of the service, or 0 if it has none.
     pub(super) fn user(&self) -> i64 {
         access::number(&self.pod, "/spec/securityContext/runAsUser")
     }
 
-    fn name_by(&self, naming: Naming) -> &str {
+    fn name_in_command(&self, naming: Naming) -> &str {
         match naming {
             Naming::Containers => &self.name,
             Naming::Services => self.service.written_name(),
@@ -49,136 +54,145 @@ impl Container {
     }
 }
 
-/// The containers that the arguments name. Without a name, Compose means all.
+/// Returns the containers that the arguments name. Without a name, Compose acts on all containers.
 pub(super) async fn chosen(
     call: &Call,
     naming: Naming,
     args: &Args,
 ) -> Result<Vec<Container>, Halt> {
     if args.words.is_empty() {
-        return if naming == Naming::Services {
-            all(call).await
-        } else {
-            Err(Halt::error("name at least one container"))
+        return match naming {
+            Naming::Services => all(call).await,
+            Naming::Containers => Err(Halt::error("name at least one container")),
         };
     }
-    let mut chosen = Vec::new();
+
+    let mut containers = Vec::new();
     for name in &args.words {
-        chosen.extend(named(call, naming, name, args).await?);
+        containers.extend(named(call, naming, name, args).await?);
     }
-    Ok(chosen)
+    Ok(containers)
 }
 
-/// The containers with this name; at least one.
+/// Returns the containers that match this name and `--index`. Fails if there are none.
 pub(super) async fn named(
     call: &Call,
     naming: Naming,
     name: &str,
     args: &Args,
 ) -> Result<Vec<Container>, Halt> {
-    if let Some(service) = call
-        .scope
-        .set
-        .objects
-        .iter()
-        .find(|object| object.is_of_compose() && object.written_name() == name)
-    {
-        call.may_start(std::slice::from_ref(service))?;
-    }
+    require_startable(call, name)?;
+
     let mut containers = all(call).await?;
-    let known =
-        containers.iter().map(|container| container.name_by(naming)).collect::<Vec<_>>().join(", ");
-    let index = args.number("index")?;
-    containers.retain(|container| {
-        container.name_by(naming) == name && index.is_none_or(|index| index == container.number)
-    });
+    let known_names = containers
+        .iter()
+        .map(|container| container.name_in_command(naming))
+        .collect::<Vec<_>>()
+        .join(", ");
+
+    containers.retain(|container| container.name_in_command(naming) == name);
+    if let Some(index) = args.number("index")? {
+        containers.retain(|container| container.number == index);
+    }
     if !containers.is_empty() {
         return Ok(containers);
     }
 
+    // Docker itself fails for a removed container. Any other name is a limit of the scenario.
     for service in services(call).await? {
-        let own_name = if naming == Naming::Services {
-            service.written_name().to_owned()
-        } else {
-            service.container_name(1)
+        let has_name = match naming {
+            Naming::Services => service.written_name() == name,
+            Naming::Containers => service.container_name(1) == name,
         };
-        if own_name == name
-            && service.json["spec"]["replicas"] != 0
-            && pods_of(call, &service).await?.is_empty()
-        {
+        if has_name && wants_containers(&service) && pods_of(call, &service).await?.is_empty() {
             return Err(Halt::error(format!("no such container: {name}")));
         }
     }
-    Err(no_container(name, &known))
+    Err(unknown_container(name, &known_names))
 }
 
-fn no_container(name: &str, known: &str) -> Halt {
+/// Refuses the name of a service that the config file does not let start.
+fn require_startable(call: &Call, name: &str) -> Result<(), Halt> {
+    let objects = &call.scope.set.objects;
+    match objects.iter().find(|object| object.is_of_compose() && object.written_name() == name) {
+        Some(service) => call.may_start(std::slice::from_ref(service)),
+        None => Ok(()),
+    }
+}
+
+/// Whether the service is declared with more than zero replicas.
+pub(super) fn wants_containers(service: &Object) -> bool {
+    service.json["spec"]["replicas"] != 0
+}
+
+fn unknown_container(name: &str, known_names: &str) -> Halt {
     Halt::Refused(format!(
-        "the scenario has no container for {name}, or no image for it; name one of these: {known}"
+        "the scenario has no container for {name}, or no image for it; name one of these: \
+         {known_names}"
     ))
 }
 
-/// The services that are deployed, with or without containers; at least one.
+/// Returns the deployed services, whether or not they have containers. Fails if there are none.
 pub(super) async fn services(call: &Call) -> Result<Vec<Object>, Halt> {
-    let mut services = Vec::new();
+    let mut deployed = Vec::new();
     for service in call.scope.set.objects.iter().filter(|object| object.is_of_compose()) {
-        if !call.scope.not_started.contains(&service.key())
-            && call.target.get(&service.key()).await?.is_some()
-        {
-            services.push(service.clone());
+        let may_start = !call.scope.not_started.contains(&service.key());
+        if may_start && call.target.get(&service.key()).await?.is_some() {
+            deployed.push(service.clone());
         }
     }
-    if services.is_empty() {
+
+    if deployed.is_empty() {
         return Err(Halt::Refused(
             "the scenario has no containers yet; begin it with: Given Redis runs".into(),
         ));
     }
-    Ok(services)
+    Ok(deployed)
 }
 
-/// The services with these names. Without a name, Compose means all.
+/// Returns the services with these names. Without a name, Compose acts on all services.
 pub(super) async fn services_named(call: &Call, names: &[String]) -> Result<Vec<Object>, Halt> {
-    let all = services(call).await?;
+    let deployed = services(call).await?;
     if names.is_empty() {
-        return Ok(all);
+        return Ok(deployed);
     }
 
-    let mut chosen = Vec::new();
+    let mut requested = Vec::new();
     for name in names {
-        let written = call
-            .scope
-            .set
-            .objects
+        require_startable(call, name)?;
+
+        let service = deployed
             .iter()
-            .find(|object| object.is_of_compose() && object.written_name() == name);
-        call.may_start(written.map(std::slice::from_ref).unwrap_or_default())?;
-        let known = all.iter().map(Object::written_name).collect::<Vec<_>>().join(", ");
-        let service = all.iter().find(|service| {
-            service.written_name() == name && service.json["spec"]["replicas"] != 0
-        });
-        let service = service.ok_or_else(|| no_container(name, &known))?;
-        if pods_of(call, service).await?.iter().any(|pod| ContainerStatus::only(pod).lacks_image())
-        {
+            .find(|service| service.written_name() == name && wants_containers(service));
+        let Some(service) = service else {
+            let known_names: Vec<_> = deployed.iter().map(Object::written_name).collect();
+            return Err(unknown_container(name, &known_names.join(", ")));
+        };
+
+        let pods = pods_of(call, service).await?;
+        if pods.iter().any(|pod| ContainerStatus::only(pod).lacks_image()) {
             return Err(Halt::Refused(format!(
                 "the scenario has no image for {name}; name a program or an archive for it under \
                  `images:`"
             )));
         }
-        chosen.push(service.clone());
+        requested.push(service.clone());
     }
-    Ok(chosen)
+    Ok(requested)
 }
 
-/// The containers that have an image to run.
+/// Returns the containers of all deployed services, except those without an image.
 pub(super) async fn all(call: &Call) -> Result<Vec<Container>, Halt> {
-    of(call, &services(call).await?).await
+    let deployed = services(call).await?;
+    of(call, &deployed).await
 }
 
-/// Those of these services.
+/// Returns the containers of these services, except those without an image.
 pub(super) async fn of(call: &Call, services: &[Object]) -> Result<Vec<Container>, Halt> {
     let mut containers = Vec::new();
     for service in services {
-        for (pod, number) in pods_of(call, service).await?.into_iter().zip(1..) {
+        let pods = pods_of(call, service).await?;
+        for (pod, number) in pods.into_iter().zip(1..) {
             let reference = ContainerRef {
                 namespace: service.namespace().into(),
                 pod: access::name(&pod).into(),
@@ -193,14 +207,15 @@ pub(super) async fn of(call: &Call, services: &[Object]) -> Result<Vec<Container
             });
         }
     }
+
     containers.retain(|container| !container.status().lacks_image());
     Ok(containers)
 }
 
-/// Sorted by name.
+/// Returns the service's pods that are not being deleted, sorted by name.
 pub(super) async fn pods_of(call: &Call, service: &Object) -> Result<Vec<Value>, TargetError> {
     let mut pods = call.target.list("Pod", Some(service.namespace())).await?;
     pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null() && is_of(pod, &service.key()));
-    pods.sort_by(|one, other| access::name(one).cmp(access::name(other)));
+    pods.sort_by(|a, b| access::name(a).cmp(access::name(b)));
     Ok(pods)
 }

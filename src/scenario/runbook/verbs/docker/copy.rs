@@ -1,5 +1,5 @@
-//! `docker cp`. Docker copies as root, also for a stopped container; here a pod with the same
-//! volumes does that.
+//! Implements `docker cp`. Docker copies as root, even if the container is stopped. Where the
+//! service's own container cannot do that, a helper pod with the same volume does the copying.
 
 use super::{
     super::{
@@ -20,13 +20,23 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-struct Transfer {
-    local: PathBuf,
-    /// From the root of the container.
-    remote: String,
-    is_upload: bool,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CopyDirection {
+    /// From this machine into the container.
+    Upload,
+    /// From the container to this machine.
+    Download,
 }
 
+/// The source and the destination of one `docker cp`.
+struct FileTransfer {
+    local: PathBuf,
+    /// An absolute path in the container.
+    remote: String,
+    direction: CopyDirection,
+}
+
+/// Runs `docker cp` or `docker compose cp`.
 pub(super) async fn run(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
     let [from, to] = args.words.as_slice() else {
         return Err(Halt::error("cp needs a source and a destination"));
@@ -34,138 +44,171 @@ pub(super) async fn run(call: &Call, naming: Naming, args: &Args) -> Result<(), 
     if from == "-" || to == "-" {
         return Err(Halt::refused("cp -", "archives are not supported; name a file or a folder"));
     }
-    let ((name, path), local, is_upload) = match (in_container(from), in_container(to)) {
-        (Some(remote), None) => (remote, to, false),
-        (None, Some(remote)) => (remote, from, true),
+
+    let (name, transfer) = match (split_container_path(from), split_container_path(to)) {
+        (Some((name, remote)), None) => {
+            (name, FileTransfer::new(call.cwd.join(to), remote, CopyDirection::Download))
+        }
+        (None, Some((name, remote))) => {
+            (name, FileTransfer::new(call.cwd.join(from), remote, CopyDirection::Upload))
+        }
         _ => {
             return Err(Halt::error(
                 "exactly one of source and destination must be in a container",
             ));
         }
     };
-    let transfer = Transfer {
-        local: call.cwd.join(local),
-        remote: format!("/{}", path.trim_start_matches('/')),
-        is_upload,
-    };
+
+    // An upload goes to all containers of a service. A download comes from the first.
     let mut containers = containers::named(call, naming, name, args).await?;
-    if !is_upload {
+    if transfer.direction == CopyDirection::Download {
         containers.truncate(1);
     }
     for container in &containers {
-        transfer.with(call, container).await?;
+        transfer.run(call, container).await?;
     }
     Ok(())
 }
 
-fn in_container(word: &str) -> Option<(&str, &str)> {
-    word.split_once(':').filter(|_| !word.starts_with(['/', '.']))
+/// Splits `NAME:PATH`. Returns `None` for a path on this machine.
+fn split_container_path(argument: &str) -> Option<(&str, &str)> {
+    if argument.starts_with(['/', '.']) {
+        return None;
+    }
+    argument.split_once(':')
 }
 
-impl Transfer {
-    async fn with(&self, call: &Call, container: &Container) -> Result<(), Halt> {
-        let path = Path::new(&self.remote);
-        let has_rights = container.user() == 0 || !self.is_upload;
-        if has_rights && container.status().is_running() {
-            return self.through(call, &container.reference).await;
+impl FileTransfer {
+    fn new(local: PathBuf, remote: &str, direction: CopyDirection) -> Self {
+        Self { local, remote: format!("/{}", remote.trim_start_matches('/')), direction }
+    }
+
+    /// Copies in the container itself if that is possible, and otherwise in a helper pod.
+    async fn run(&self, call: &Call, container: &Container) -> Result<(), Halt> {
+        let has_permission = container.user() == 0 || self.direction == CopyDirection::Download;
+        if has_permission && container.status().is_running() {
+            return self.run_in(call, &container.reference).await;
         }
-        let why = format!(
-            "{} is stopped or has a `user`, so only its named volumes can be reached; put the \
-             path on one",
-            container.name
-        );
-        let pod = pod_with_volume(container, path)
-            .ok_or_else(|| Halt::refused(format!("cp {}", self.remote), why))?;
-        let helper = Helper::start(call, &container.reference.namespace, pod).await?;
-        let copied = self.through(call, &helper.container).await;
+
+        let Some(pod_spec) = pod_with_volume(container, Path::new(&self.remote)) else {
+            let why = format!(
+                "{} is stopped or has a `user`, so only its named volumes can be reached; put the \
+                 path on one",
+                container.name
+            );
+            return Err(Halt::refused(format!("cp {}", self.remote), why));
+        };
+
+        let helper = Helper::start(call, &container.reference.namespace, pod_spec).await?;
+        let result = self.run_in(call, &helper.container).await;
         helper.remove(call).await?;
-        copied
+        result
     }
 
-    async fn through(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
-        if self.is_upload {
-            self.upload(call, container).await
-        } else {
-            self.download(call, container).await
+    async fn run_in(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
+        match self.direction {
+            CopyDirection::Upload => self.copy_to(call, container).await,
+            CopyDirection::Download => self.copy_from(call, container).await,
         }
     }
 
-    async fn upload(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
+    async fn copy_to(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
         let source = self.local.to_string_lossy();
-        let kind = tokio::fs::metadata(&self.local)
+        let metadata = tokio::fs::metadata(&self.local)
             .await
             .map_err(|error| Halt::error(format!("{source}: {error}")))?;
-        if kind.is_file() {
-            // Docker replaces a file, so that it belongs to root afterwards.
-            let remove = r#"if [ -d "$1" ]; then rm -f "$1/$2"; else rm -f "$1"; fi"#;
-            let removed =
-                shell(call, container, remove, [&self.remote, last_part(&source)], b"").await?;
-            ended(removed.code)
-                .map_err(|_| Halt::error(String::from_utf8_lossy(&removed.stderr).trim()))?;
+
+        if metadata.is_file() {
+            // Docker replaces an existing file, so that it belongs to root afterwards.
+            let script = r#"if [ -d "$1" ]; then rm -f "$1/$2"; else rm -f "$1"; fi"#;
+            let removal =
+                shell(call, container, script, [&self.remote, last_part(&source)], b"").await?;
+            if ended(removal.code).is_err() {
+                return Err(Halt::error(String::from_utf8_lossy(&removal.stderr).trim()));
+            }
         }
-        up(call, container, &self.local, &kind, &self.remote).await
+
+        up(call, container, &self.local, &metadata, &self.remote).await
     }
 
-    async fn download(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
-        if let Some(folder) = self.local.parent().filter(|folder| !folder.is_dir()) {
+    async fn copy_from(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
+        if let Some(folder) = self.local.parent()
+            && !folder.is_dir()
+        {
             return Err(Halt::error(format!("the directory {} does not exist", folder.display())));
         }
-        let local = if self.local.is_dir() {
+
+        let destination = if self.local.is_dir() {
             self.local.join(last_part(&self.remote))
         } else {
             self.local.clone()
         };
-        if is_own_data(call, &local) {
+        if is_own_data(call, &destination) {
             return Err(Halt::refused(
                 "cp",
                 "it would write to the data of your own Redis; copy to another folder",
             ));
         }
-        down(call, container, &self.remote, &local).await?;
 
-        // Docker keeps the time of a file, by which a script may tell a stale backup.
-        let stat =
-            shell(call, container, r#"[ -f "$1" ] && stat -c %Y "$1""#, [&self.remote, ""], b"")
-                .await?;
+        down(call, container, &self.remote, &destination).await?;
+        self.copy_modification_time(call, container, &destination).await
+    }
+
+    /// Docker keeps the modification time of a file, and a script may use it to detect a stale
+    /// backup. Does nothing for a folder.
+    async fn copy_modification_time(
+        &self,
+        call: &Call,
+        container: &ContainerRef,
+        destination: &Path,
+    ) -> Result<(), Halt> {
+        let script = r#"[ -f "$1" ] && stat -c %Y "$1""#;
+        let stat = shell(call, container, script, [&self.remote, ""], b"").await?;
         let Ok(seconds) = String::from_utf8_lossy(&stat.stdout).trim().parse() else {
             return Ok(());
         };
-        let dated = fs::File::open(&local).and_then(|file| {
-            file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
-        });
-        dated.map_err(|error| Halt::error(format!("{}: {error}", local.display())))
+
+        let io_error =
+            |error: std::io::Error| Halt::error(format!("{}: {error}", destination.display()));
+        let file = fs::File::open(destination).map_err(io_error)?;
+        file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).map_err(io_error)
     }
 }
 
-/// Whether a path of this machine is in a folder that holds the data of the user's own Redis.
+/// Whether a path on this machine is in a folder that holds the data of the user's own Redis.
 pub(super) fn is_own_data(call: &Call, path: &Path) -> bool {
     let path = resolved(path);
     call.scope.set.bound_data_folders().iter().any(|folder| path.starts_with(real(folder)))
 }
 
-/// The path without links, also if its last parts do not exist.
+/// Resolves the symbolic links in a path, even if its last components do not exist.
 pub(super) fn resolved(path: &Path) -> PathBuf {
     let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(path);
-    real(existing).join(path.strip_prefix(existing).unwrap_or(path)).components().collect()
+    let missing = path.strip_prefix(existing).unwrap_or(path);
+    real(existing).join(missing).components().collect()
 }
 
-fn mount_of<'c>(container: &'c Container, path: &Path) -> Option<&'c Value> {
-    let mounts =
-        list(&container.service.json, "/spec/template/spec/containers/0/volumeMounts").iter();
-    mounts
+/// Returns the innermost volume mount of the container that contains this path.
+fn mount_containing<'c>(container: &'c Container, path: &Path) -> Option<&'c Value> {
+    list(&container.service.json, "/spec/template/spec/containers/0/volumeMounts")
+        .iter()
         .filter(|mount| path.starts_with(text(mount, "/mountPath")))
         .max_by_key(|mount| text(mount, "/mountPath").len())
 }
 
-/// The `spec` of a pod that mounts the claim which holds this path; `None` if no claim does.
+/// Returns the `spec` of a pod that runs as root and mounts the claim that holds this path. Returns
+/// `None` if the path is not on a claim.
 fn pod_with_volume(container: &Container, path: &Path) -> Option<Value> {
     let spec = &container.service.json["spec"]["template"]["spec"];
-    let mount = mount_of(container, path)?;
+    let mount = mount_containing(container, path)?;
     let volume = list(spec, "/volumes").iter().find(|volume| {
         volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object()
     })?;
+
     Some(json!({
-        "nodeName": container.pod["spec"]["nodeName"], "securityContext": { "runAsUser": 0 }, "volumes": [volume],
+        "nodeName": container.pod["spec"]["nodeName"],
+        "securityContext": { "runAsUser": 0 },
+        "volumes": [volume],
         "containers": [{ "image": spec["containers"][0]["image"], "volumeMounts": [mount] }],
     }))
 }

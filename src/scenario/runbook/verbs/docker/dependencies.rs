@@ -1,53 +1,56 @@
-//! `depends_on`: which further services a command of Compose acts on, and in which order.
+//! Follows `depends_on` to find the further services that a Compose command acts on, and the order
+//! in which it starts and stops them.
 
 use crate::manifest::Object;
 
-/// Whether the service names the other one in `depends_on`.
+/// Whether `service` names `other` in its `depends_on`.
 pub(super) fn needs(service: &Object, other: &Object) -> bool {
     service.life().is_some_and(|life| life.depends_on.contains_key(other.written_name()))
 }
 
-/// The same with `restart: true`.
-pub(super) fn restarts_with(service: &Object, other: &Object) -> bool {
-    service.life().is_some_and(|life| {
-        life.depends_on.get(other.written_name()).is_some_and(|dependency| dependency.restarts)
-    })
+/// Whether a restart of `service` also restarts `other`, because `other` depends on it with
+/// `restart: true`.
+pub(super) fn also_restarts(service: &Object, other: &Object) -> bool {
+    let Some(life) = other.life() else { return false };
+    life.depends_on.get(service.written_name()).is_some_and(|dependency| dependency.restarts)
 }
 
-/// The chosen services, and each of `all` that one of them brings along, directly or not.
+/// Appends to `services` each of the `candidates` that they pull in, directly or indirectly.
+/// `pulls_in(service, candidate)` decides that for one pair.
 pub(super) fn extended(
-    mut chosen: Vec<Object>,
-    all: &[Object],
-    brings: fn(&Object, &Object) -> bool,
+    mut services: Vec<Object>,
+    candidates: &[Object],
+    pulls_in: fn(&Object, &Object) -> bool,
 ) -> Vec<Object> {
     loop {
-        let is_new = |other: &&Object| chosen.iter().all(|service| service.key() != other.key());
-        match all
-            .iter()
-            .filter(is_new)
-            .find(|other| chosen.iter().any(|service| brings(service, other)))
-        {
-            Some(other) => chosen.push(other.clone()),
-            None => return chosen,
+        let next = candidates.iter().find(|candidate| {
+            let is_new = services.iter().all(|service| service.key() != candidate.key());
+            is_new && services.iter().any(|service| pulls_in(service, candidate))
+        });
+        match next {
+            Some(candidate) => services.push(candidate.clone()),
+            None => return services,
         }
     }
 }
 
-/// Groups of services that start together, each after those that it depends on. They stop in the
-/// opposite order.
+/// Splits the services into groups that start together. Each group comes after the groups that it
+/// depends on. Services stop in the opposite order.
 pub(super) fn in_order(mut services: Vec<Object>) -> Vec<Vec<Object>> {
     let mut groups = Vec::new();
     while !services.is_empty() {
-        let (waiting, free): (Vec<Object>, Vec<Object>) = services
+        let (waiting, startable): (Vec<Object>, Vec<Object>) = services
             .iter()
             .cloned()
             .partition(|service| services.iter().any(|other| needs(service, other)));
-        // Compose refuses a cycle.
-        if free.is_empty() {
+
+        // This takes a dependency cycle, which Compose refuses.
+        if startable.is_empty() {
             groups.push(waiting);
             break;
         }
-        groups.push(free);
+
+        groups.push(startable);
         services = waiting;
     }
     groups

@@ -1,27 +1,31 @@
-//! `docker exec`, and the streams of a command in a container.
+//! Implements `docker exec`. `docker run` shares the code that runs a command in a container and
+//! forwards its input and output.
 
 use super::{
     super::{Call, Halt, Tag, exec::ended, flags::Args},
     containers::{self, Naming},
 };
 use crate::{
-    manifest::Object,
+    manifest::{ManifestSet, Object},
     targets::{ContainerRef, ExecOutput},
 };
 
-/// A host name follows these words of a command.
-const BEFORE_HOSTS: [&str; 3] = ["-h", "replicaof", "slaveof"];
+/// In a command, a host name follows each of these words.
+const WORDS_BEFORE_HOST: [&str; 3] = ["-h", "replicaof", "slaveof"];
 
+/// Runs `docker exec` or `docker compose exec`.
 pub(super) async fn exec(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let words = args.words.split_first().filter(|(_, command)| !command.is_empty());
-    let (name, command) =
-        words.ok_or_else(|| Halt::error("exec needs a container and a command"))?;
+    let (name, command) = match args.words.split_first() {
+        Some((name, command)) if !command.is_empty() => (name, command),
+        _ => return Err(Halt::error("exec needs a container and a command")),
+    };
+
     let container = containers::named(call, naming, name, args).await?.remove(0);
     if !container.status().is_running() {
         return Err(Halt::error(format!("container {} is not running", container.name)));
     }
-    if let Some(user) =
-        args.one("user").filter(|user| user.replace("root", "0") != container.user().to_string())
+    if let Some(user) = args.one("user")
+        && user.replace("root", "0") != container.user().to_string()
     {
         return Err(Halt::refused(
             format!("exec --user {user}"),
@@ -34,7 +38,7 @@ pub(super) async fn exec(call: &mut Call, naming: Naming, args: &Args) -> Result
     show(call, output).await
 }
 
-/// Runs a command with the input, terminal, folder and variables that the flags give it.
+/// Runs a command with the input, terminal, working directory and variables that the flags give it.
 pub(super) async fn execute(
     call: &mut Call,
     naming: Naming,
@@ -42,19 +46,18 @@ pub(super) async fn execute(
     container: &ContainerRef,
     command: &[String],
 ) -> Result<ExecOutput, Halt> {
-    let stdin = if args.is("interactive", naming == Naming::Services)? {
-        call.all_input().await?
-    } else {
-        Vec::new()
-    };
-    // Compose ignores `-t`. It gives a terminal only to output that goes to one, which a script
-    // cannot read.
+    let is_interactive_by_default = naming == Naming::Services;
+    let is_interactive = args.is("interactive", is_interactive_by_default)?;
+    let stdin = if is_interactive { call.all_input().await? } else { Vec::new() };
+
+    // Compose ignores `-t`. It allocates a terminal only if its own output goes to one, and a
+    // script cannot read such output.
     let has_terminal = naming == Naming::Containers && args.is("tty", false)?;
     if has_terminal && !stdin.is_empty() {
         return Err(Halt::Says("the input device is not a TTY".into()));
     }
 
-    let mut words = prefix(args)?;
+    let mut words = workdir_and_env_prefix(args)?;
     if has_terminal {
         // With this variable, `redis-cli` formats its replies as for a terminal.
         words.extend(["env", "FAKETTY=1"]);
@@ -62,33 +65,35 @@ pub(super) async fn execute(
     for word in command {
         let is_host = words
             .last()
-            .is_some_and(|before| BEFORE_HOSTS.contains(&before.to_lowercase().as_str()));
-        // A host whose name Kubernetes does not allow has a substitute here.
-        let service = call
-            .scope
-            .set
-            .of_kind("Service")
-            .find(|service| is_host && service.written_name() == word);
-        words.push(service.map_or(word.as_str(), Object::name));
+            .is_some_and(|previous| WORDS_BEFORE_HOST.contains(&previous.to_lowercase().as_str()));
+        words.push(if is_host { kubernetes_host(&call.scope.set, word) } else { word.as_str() });
     }
 
     let output = call.target.exec(container, &words, &stdin).await?;
-    Ok(if has_terminal { through_terminal(&output) } else { output })
+    Ok(if has_terminal { as_terminal_output(&output) } else { output })
 }
 
-/// Passes the output and the exit code of a command on.
+/// Returns the name that a host of the Compose project has in the scenario. It differs only if
+/// Kubernetes does not allow the original name.
+fn kubernetes_host<'a>(set: &'a ManifestSet, host: &'a str) -> &'a str {
+    let service = set.of_kind("Service").find(|service| service.written_name() == host);
+    service.map_or(host, Object::name)
+}
+
+/// Forwards the output and the exit code of a command to the caller.
 pub(super) async fn show(call: &Call, output: ExecOutput) -> Result<(), Halt> {
     call.out(output.stdout).await?;
     call.say(Tag::Err, output.stderr).await?;
     ended(output.code).map_err(|halt| Halt::Silent(halt.code()))
 }
 
-/// The words before a command that give it its folder and its variables.
-fn prefix(args: &Args) -> Result<Vec<&str>, Halt> {
+/// Returns the words to put before a command so that `--workdir` and `--env` take effect.
+fn workdir_and_env_prefix(args: &Args) -> Result<Vec<&str>, Halt> {
     let mut words = Vec::new();
     if let Some(folder) = args.one("workdir") {
         words.extend(["sh", "-c", r#"cd "$0" && exec "$@""#, folder]);
     }
+
     for variable in args.all("env") {
         if !variable.contains('=') {
             return Err(Halt::refused(
@@ -101,9 +106,9 @@ fn prefix(args: &Args) -> Result<Vec<&str>, Halt> {
     Ok(words)
 }
 
-/// A terminal has one stream, and puts a carriage return before each line feed, also in binary
-/// data.
-fn through_terminal(output: &ExecOutput) -> ExecOutput {
+/// Changes the output as a terminal would. A terminal has one stream, and puts a carriage return
+/// before each line feed, even in binary data.
+fn as_terminal_output(output: &ExecOutput) -> ExecOutput {
     let mut stdout = Vec::new();
     for byte in output.stderr.iter().chain(&output.stdout) {
         if *byte == b'\n' {

@@ -1,4 +1,5 @@
-//! An idle pod in which `docker cp` and `docker run` work on the volumes of a project.
+//! Starts and removes the idle pod in which `docker cp` and `docker run` work on the volumes of a
+//! Compose project.
 
 use super::{
     super::{Call, Halt, access::text},
@@ -16,29 +17,32 @@ use std::{
     time::Duration,
 };
 
+const CONTAINER_NAME: &str = "helper";
+
+/// A running pod whose only container sleeps. The caller must call [`Self::remove`].
 pub(super) struct Helper {
     key: ObjectKey,
     pub(super) container: ContainerRef,
+    /// The target's report on applying the pod.
     pub(super) applied: Applied,
 }
 
 impl Helper {
-    /// Starts a pod with this `spec`, whose one container only sleeps. It has no labels, so that no
-    /// name leads to it.
-    pub(super) async fn start(call: &Call, namespace: &str, mut spec: Value) -> Result<Self, Halt> {
-        static HELPERS: AtomicU64 = AtomicU64::new(1);
-        let name = format!("docker-{}", HELPERS.fetch_add(1, Ordering::Relaxed));
+    /// Starts a pod with this `spec`, and waits until its container runs.
+    pub(super) async fn start(call: &Call, namespace: &str, spec: Value) -> Result<Self, Halt> {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
+        let name = format!("docker-{}", NEXT_NUMBER.fetch_add(1, Ordering::Relaxed));
         let image = text(&spec, "/containers/0/image").to_owned();
-        spec["containers"][0]["name"] = "helper".into();
-        spec["containers"][0]["command"] = json!(["sleep", "600"]);
-        spec["containers"][0]["args"] = json!([]);
-        let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name, "namespace": namespace }, "spec": spec });
-        let pod = Object::made(pod, Place::default());
 
+        let pod = sleeping_pod(&name, namespace, spec);
         let applied = call.target.apply(std::slice::from_ref(&pod)).await?;
-        let container =
-            ContainerRef { namespace: namespace.into(), pod: name, container: "helper".into() };
+        let container = ContainerRef {
+            namespace: namespace.into(),
+            pod: name,
+            container: CONTAINER_NAME.into(),
+        };
         let helper = Self { key: pod.key(), container, applied };
+
         if !helper.applied.without_program.is_empty() {
             helper.remove(call).await?;
             return Err(Halt::Here(format!(
@@ -47,10 +51,10 @@ impl Helper {
             )));
         }
 
-        let started = Until::within(TIMEOUT)
+        Until::within(TIMEOUT)
             .on(call.target.changes())
-            .met(format!("a container of {image}"), || helper.poll_process(call));
-        started.await?;
+            .met(format!("a container of {image}"), || helper.poll_process(call))
+            .await?;
         Ok(helper)
     }
 
@@ -62,9 +66,27 @@ impl Helper {
         }
     }
 
+    /// Deletes the pod without a grace period, and waits until it is gone.
     pub(super) async fn remove(&self, call: &Call) -> Result<(), Halt> {
         let Some(pod) = call.target.get(&self.key).await? else { return Ok(()) };
         call.target.delete(&self.key, Some(Duration::ZERO)).await?;
         Ok(is_gone(call.target.as_ref(), &pod).await?)
     }
+}
+
+/// Builds a pod from `spec` whose container only sleeps. The pod has no labels, so no Service name
+/// resolves to it.
+fn sleeping_pod(name: &str, namespace: &str, mut spec: Value) -> Object {
+    let container = &mut spec["containers"][0];
+    container["name"] = CONTAINER_NAME.into();
+    container["command"] = json!(["sleep", "600"]);
+    container["args"] = json!([]);
+
+    let pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": { "name": name, "namespace": namespace },
+        "spec": spec,
+    });
+    Object::made(pod, Place::default())
 }

@@ -1,10 +1,10 @@
-//! `stop`, `kill`, `start`, `restart` and `up`. A stopped container keeps its files and its
-//! volumes.
+//! Implements the Docker commands `stop`, `kill`, `start`, `restart` and `up`. A stopped container
+//! keeps its files and its volumes.
 
 use super::{
     super::{Call, Halt, flags::Args},
     containers::{self, Container, Naming},
-    dependencies::{extended, in_order, needs, restarts_with},
+    dependencies::{also_restarts, extended, in_order, needs},
     variables,
 };
 use crate::{
@@ -26,29 +26,32 @@ use std::time::Duration;
 /// How long a container may take to be created, to start or to be removed.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a service may take to become healthy or to complete.
-const TO_MEET_CONDITION: Duration = Duration::from_secs(120);
+const CONDITION_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a server that has started may take to open its port.
-const TO_LISTEN: Duration = Duration::from_secs(5);
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How a container is ended.
+/// How a container is stopped.
 #[derive(Clone, Copy)]
 pub(super) enum Ending {
+    /// SIGKILL at once.
     Kill,
-    /// SIGTERM, then SIGKILL after this time or else after its `stop_grace_period`.
+    /// SIGTERM, then SIGKILL after this timeout. `None` means the service's `stop_grace_period`.
     Stop(Option<Duration>),
 }
 
 impl Ending {
+    /// Returns a graceful stop with the timeout of `--timeout` or `--time`.
     pub(super) fn of(args: &Args) -> Result<Self, Halt> {
-        let seconds = args.number("timeout")?.or(args.number("time")?);
-        // Below zero, Docker waits without a limit.
-        Ok(Self::Stop(
-            seconds.map(|seconds| {
-                Duration::from_secs(u32::try_from(seconds).unwrap_or(u32::MAX).into())
-            }),
-        ))
+        let Some(seconds) = args.number("timeout")?.or(args.number("time")?) else {
+            return Ok(Self::Stop(None));
+        };
+
+        // With a negative timeout, Docker waits without a limit.
+        let seconds = u32::try_from(seconds).unwrap_or(u32::MAX);
+        Ok(Self::Stop(Some(Duration::from_secs(seconds.into()))))
     }
 
+    /// Returns the time between SIGTERM and SIGKILL, or `None` if no SIGTERM is sent.
     fn grace(self, container: &Container) -> Option<Duration> {
         match self {
             Self::Kill => None,
@@ -57,33 +60,37 @@ impl Ending {
     }
 }
 
+/// Runs `docker stop` or `docker compose stop`.
 pub(super) async fn stop(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let ending = Ending::of(args)?;
+    let method = Ending::of(args)?;
     if naming == Naming::Services {
         let services = selected(call, args).await?;
-        return stop_services(call, services, ending).await;
+        return stop_services(call, services, method).await;
     }
+
     let containers = containers::chosen(call, naming, args).await?;
-    stop_all(call, &containers, ending).await?;
+    stop_all(call, &containers, method).await?;
     print_names(call, &containers).await
 }
 
-/// A container that Docker kills is not restarted, whatever its policy.
+/// Runs `docker kill` or `docker compose kill`. As in Docker, a killed container is not restarted,
+/// whatever its restart policy.
 pub(super) async fn kill(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    if let Some(signal) = args
-        .one("signal")
-        .filter(|signal| !["KILL", "SIGKILL", "9"].contains(&signal.to_uppercase().as_str()))
+    if let Some(signal) = args.one("signal")
+        && !["KILL", "SIGKILL", "9"].contains(&signal.to_uppercase().as_str())
     {
         return Err(Halt::refused(
             format!("kill --signal {signal}"),
             "only SIGKILL is supported; for SIGTERM use `stop`",
         ));
     }
+
     if naming == Naming::Services {
         let services = selected(call, args).await?;
         let containers = containers::of(call, &services).await?;
         return stop_all(call, &containers, Ending::Kill).await;
     }
+
     let containers = containers::chosen(call, naming, args).await?;
     if let Some(stopped) = containers.iter().find(|container| !container.status().is_running()) {
         return Err(Halt::error(format!(
@@ -95,6 +102,7 @@ pub(super) async fn kill(call: &mut Call, naming: Naming, args: &Args) -> Result
     print_names(call, &containers).await
 }
 
+/// Runs `docker start` or `docker compose start`. Compose also starts the services' dependencies.
 pub(super) async fn start(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
     if naming == Naming::Containers {
         let containers = containers::chosen(call, naming, args).await?;
@@ -102,12 +110,15 @@ pub(super) async fn start(call: &mut Call, naming: Naming, args: &Args) -> Resul
         return print_names(call, &containers).await;
     }
 
-    let services = extended(selected(call, args).await?, &containers::services(call).await?, needs);
+    let requested = selected(call, args).await?;
+    let deployed = containers::services(call).await?;
+    let services = extended(requested, &deployed, needs);
     if containers::of(call, &services).await?.is_empty() {
         return Err(Halt::error(
             "the service has no container to start; `docker compose up -d` creates one",
         ));
     }
+
     for group in in_order(services) {
         await_conditions(call, &group).await?;
         let containers = containers::of(call, &group).await?;
@@ -116,55 +127,55 @@ pub(super) async fn start(call: &mut Call, naming: Naming, args: &Args) -> Resul
     Ok(())
 }
 
+/// Runs `docker restart` or `docker compose restart`.
 pub(super) async fn restart(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let ending = Ending::of(args)?;
+    let method = Ending::of(args)?;
     if naming == Naming::Containers {
         let containers = containers::chosen(call, naming, args).await?;
-        restart_all(call, &containers, ending).await?;
+        restart_all(call, &containers, method).await?;
         return print_names(call, &containers).await;
     }
 
     let mut services = selected(call, args).await?;
     if !args.is("no-deps", false)? {
-        services = extended(services, &containers::services(call).await?, |service, other| {
-            restarts_with(other, service)
-        });
+        let deployed = containers::services(call).await?;
+        services = extended(services, &deployed, also_restarts);
     }
+
     for group in in_order(services) {
         let containers = containers::of(call, &group).await?;
-        restart_all(call, &containers, ending).await?;
+        restart_all(call, &containers, method).await?;
     }
     Ok(())
 }
 
+/// Runs `docker compose up`.
 pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
-    let named = selected(call, args).await?;
+    let mut services = selected(call, args).await?;
+
     let mut recreated = Vec::new();
     if args.is("force-recreate", false)? {
-        stop_services(call, named.clone(), Ending::of(args)?).await?;
-        recreated.clone_from(&named);
+        stop_services(call, services.clone(), Ending::of(args)?).await?;
+        recreated.clone_from(&services);
     }
 
-    let containers = containers::of(call, &named).await?;
-    let does_nothing = !containers.is_empty()
-        && containers.iter().all(|container| container.status().is_running());
-    if does_nothing && !has_removed_service(call, &named).await? {
+    if are_already_up(call, &services).await?
+        && let Some(service) = services.first()
+    {
         let why = "was not recreated: `up` does not read changes of variables here; for a new \
                    container, add `--force-recreate`";
-        call.applied
-            .assumed
-            .extend(named.first().map(|service| Assumption::not_asked(service.subject(), why)));
+        call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
     }
 
-    let has_dependencies = !args.is("no-deps", false)?;
-    let services = if has_dependencies {
-        extended(named, &containers::services(call).await?, needs)
-    } else {
-        named
-    };
-    let unread = variables::unread(call, &services);
-    call.applied.assumed.extend(unread);
-    bring_up(call, services.clone(), &recreated, has_dependencies).await?;
+    let follows_dependencies = !args.is("no-deps", false)?;
+    if follows_dependencies {
+        let deployed = containers::services(call).await?;
+        services = extended(services, &deployed, needs);
+    }
+
+    let ignored_variables = variables::unread(call, &services);
+    call.applied.assumed.extend(ignored_variables);
+    bring_up(call, services.clone(), &recreated, follows_dependencies).await?;
 
     if args.is("wait", false)? {
         for container in containers::of(call, &services).await? {
@@ -174,16 +185,27 @@ pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
     Ok(())
 }
 
-async fn has_removed_service(call: &Call, services: &[Object]) -> Result<bool, Halt> {
-    for service in services.iter().filter(|service| service.json["spec"]["replicas"] != 0) {
-        if containers::pods_of(call, service).await?.is_empty() {
-            return Ok(true);
+/// Whether `up` has nothing to do: the services have containers, all of them run, and no service
+/// has had its containers removed.
+async fn are_already_up(call: &Call, services: &[Object]) -> Result<bool, Halt> {
+    let containers = containers::of(call, services).await?;
+    let all_run = containers.iter().all(|container| container.status().is_running());
+    if containers.is_empty() || !all_run {
+        return Ok(false);
+    }
+
+    for service in services {
+        if containers::wants_containers(service)
+            && containers::pods_of(call, service).await?.is_empty()
+        {
+            return Ok(false);
         }
     }
-    Ok(false)
+    Ok(true)
 }
 
-/// Starts the services in order, and creates the containers that they lack.
+/// Starts the services in dependency order, and creates the containers that they lack. The services
+/// in `recreated` get new containers.
 pub(super) async fn bring_up(
     call: &mut Call,
     services: Vec<Object>,
@@ -194,142 +216,125 @@ pub(super) async fn bring_up(
         if awaits_conditions {
             await_conditions(call, &group).await?;
         }
+
         for service in &group {
             let containers = containers::of(call, std::slice::from_ref(service)).await?;
-            let is_recreated = recreated.iter().any(|other| other.key() == service.key());
             if containers.is_empty() {
-                create(call, service).await?;
+                create_containers(call, service).await?;
             } else {
-                start_all(
-                    call,
-                    &containers,
-                    if is_recreated { Order::Recreate } else { Order::Start },
-                )
-                .await?;
+                let is_recreated = recreated.iter().any(|other| other.key() == service.key());
+                let order = if is_recreated { Order::Recreate } else { Order::Start };
+                start_all(call, &containers, order).await?;
             }
         }
     }
     Ok(())
 }
 
-/// The services that the arguments name, or else all. It records those that the config file keeps
-/// out of all.
+/// Returns the services that the arguments name, or all services if they name none. In that case,
+/// records an assumption for each service that the config file does not let start.
 pub(super) async fn selected(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
-    for service in call
-        .scope
-        .not_started
-        .iter()
-        .filter(|_| args.words.is_empty())
-        .filter_map(|key| call.scope.set.get(key))
-    {
+    if args.words.is_empty() {
         let why = "was not stopped or restarted with the others; add it to `start` in the config \
                    file, or name the services";
-        call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
+        for service in call.scope.not_started.iter().filter_map(|key| call.scope.set.get(key)) {
+            call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
+        }
     }
     containers::services_named(call, &args.words).await
 }
 
-/// Stops each service before those that it depends on.
+/// Stops each service before the services that it depends on.
 pub(super) async fn stop_services(
     call: &mut Call,
     services: Vec<Object>,
-    ending: Ending,
+    method: Ending,
 ) -> Result<(), Halt> {
     for group in in_order(services).into_iter().rev() {
         let containers = containers::of(call, &group).await?;
-        stop_all(call, &containers, ending).await?;
+        stop_all(call, &containers, method).await?;
     }
     Ok(())
 }
 
+/// Stops the containers concurrently.
 pub(super) async fn stop_all(
     call: &mut Call,
     containers: &[Container],
-    ending: Ending,
+    method: Ending,
 ) -> Result<(), Halt> {
     call.lifecycle.stopped.extend(containers.iter().map(|container| container.reference.clone()));
+
     let target = call.target.as_ref();
-    try_join_all(
-        containers
-            .iter()
-            .map(|container| stop_container(target, &container.reference, ending.grace(container))),
-    )
-    .await?;
+    let stops = containers
+        .iter()
+        .map(|container| stop_container(target, &container.reference, method.grace(container)));
+    try_join_all(stops).await?;
     Ok(())
 }
 
+/// Starts the containers concurrently, and waits for the Redis servers among them to listen.
 async fn start_all(call: &mut Call, containers: &[Container], order: Order) -> Result<(), Halt> {
     call.lifecycle.started.extend(containers.iter().map(|container| container.reference.clone()));
+
     let call = &*call;
-    try_join_all(
-        containers
-            .iter()
-            .map(|container| start_container(call.target.as_ref(), &container.reference, order)),
-    )
-    .await?;
-    try_join_all(containers.iter().map(|container| await_port(call, container))).await.map(drop)
+    let starts = containers
+        .iter()
+        .map(|container| start_container(call.target.as_ref(), &container.reference, order));
+    try_join_all(starts).await?;
+
+    try_join_all(containers.iter().map(|container| await_port(call, container))).await?;
+    Ok(())
 }
 
 async fn restart_all(
     call: &mut Call,
     containers: &[Container],
-    ending: Ending,
+    method: Ending,
 ) -> Result<(), Halt> {
-    match stop_all(call, containers, ending).await {
+    match stop_all(call, containers, method).await {
+        Ok(()) => {}
+        // A cluster cannot keep a container stopped.
         Err(Halt::Target(TargetError::Unsupported(_))) => {
             for container in containers {
                 call.applied.assumed.extend(container.service.files_lost_on_cluster(Effect::Helps));
-                restart_on_cluster(call, container, ending).await?;
+                restart_on_cluster(call, container, method).await?;
             }
         }
-        stopped => stopped?,
+        Err(error) => return Err(error),
     }
     start_all(call, containers, Order::Start).await
 }
 
-/// The kubelet of a cluster starts the container again by itself.
+/// Terminates the container, and waits until the kubelet has started it again.
 async fn restart_on_cluster(
     call: &Call,
     container: &Container,
-    ending: Ending,
+    method: Ending,
 ) -> Result<(), Halt> {
     let target = call.target.as_ref();
-    match terminate_container(
-        target,
-        &container.reference,
-        ending.grace(container).unwrap_or_default(),
-    )
-    .await
-    {
+    let grace = method.grace(container).unwrap_or_default();
+    match terminate_container(target, &container.reference, grace).await {
         Ok(_) | Err(FaultError::Target(TargetError::Missing(_))) => {}
         Err(error) => return Err(error.into()),
     }
-    let before = container.status().id;
-    Ok(await_container(target, &container.reference, "start", TIMEOUT, |status| {
-        status.id != before
-    })
-    .await?)
+
+    let old_id = container.status().id;
+    await_container(target, &container.reference, "start", TIMEOUT, |status| status.id != old_id)
+        .await?;
+    Ok(())
 }
 
-async fn create(call: &Call, service: &Object) -> Result<(), Halt> {
+/// Scales the service up to its declared number of replicas, and waits for the new containers.
+async fn create_containers(call: &Call, service: &Object) -> Result<(), Halt> {
     let replicas = &service.json["spec"]["replicas"];
     call.target.patch(&service.key(), &json!({ "spec": { "replicas": replicas } })).await?;
 
-    let is_created =
-        |status: ContainerStatus<'_>| !status.id.is_empty() || status.obstacle(true, 0).is_some();
-    let poll = || async {
-        let pods = containers::pods_of(call, service).await?;
-        let count = pods.iter().filter(|pod| is_created(ContainerStatus::only(pod))).count();
-        Ok(if *replicas == count {
-            Look::Ready(())
-        } else {
-            Look::NotYet(format!("it has {count} of {replicas}"))
-        })
-    };
-    let created = Until::within(TIMEOUT)
+    let description = format!("the containers of {}", service.subject());
+    Until::within(TIMEOUT)
         .on(call.target.changes())
-        .met::<_, FaultError, _>(format!("the containers of {}", service.subject()), poll);
-    created.await?;
+        .met(description, || poll_created(call, service))
+        .await?;
 
     for container in containers::of(call, std::slice::from_ref(service)).await? {
         await_port(call, &container).await?;
@@ -337,13 +342,33 @@ async fn create(call: &Call, service: &Object) -> Result<(), Halt> {
     Ok(())
 }
 
-/// Waits for what these services ask of those that they depend on.
+/// Checks whether each replica of the service has a container, or a reason why it cannot start.
+async fn poll_created(call: &Call, service: &Object) -> Result<Look<()>, FaultError> {
+    let pods = containers::pods_of(call, service).await?;
+    let count = pods
+        .iter()
+        .map(ContainerStatus::only)
+        .filter(|status| !status.id.is_empty() || status.obstacle(true, 0).is_some())
+        .count();
+
+    let replicas = &service.json["spec"]["replicas"];
+    if *replicas == count {
+        Ok(Look::Ready(()))
+    } else {
+        Ok(Look::NotYet(format!("it has {count} of {replicas}")))
+    }
+}
+
+/// Waits until the dependencies of these services meet their conditions in `depends_on`.
 pub(super) async fn await_conditions(call: &Call, services: &[Object]) -> Result<(), Halt> {
-    let all = containers::all(call).await?;
-    for (name, dependency) in
-        services.iter().filter_map(Object::life).flat_map(|life| life.depends_on)
-    {
-        for container in all.iter().filter(|container| container.service.written_name() == name) {
+    let containers = containers::all(call).await?;
+    let dependencies = services.iter().filter_map(Object::life).flat_map(|life| life.depends_on);
+
+    for (name, dependency) in dependencies {
+        for container in &containers {
+            if container.service.written_name() != name {
+                continue;
+            }
             let has_exited = await_condition(call, container, dependency.condition).await?;
             if has_exited && dependency.condition == Condition::Healthy {
                 return Err(Halt::error(format!("container {} exited (0)", container.name)));
@@ -353,48 +378,55 @@ pub(super) async fn await_conditions(call: &Call, services: &[Object]) -> Result
     Ok(())
 }
 
-/// Returns whether the container has exited with 0.
+/// Waits until the container meets the condition or exits. Returns whether it has exited with 0,
+/// and fails for any other exit code. An exit is ignored for [`Condition::Started`].
 async fn await_condition(
     call: &Call,
     container: &Container,
     condition: Condition,
 ) -> Result<bool, Halt> {
-    let has_ended = |status: &ContainerStatus<'_>| !status.is_running();
-    let is_decided = |status: &ContainerStatus<'_>| match condition {
-        Condition::Started => true,
-        Condition::Healthy => status.ready || has_ended(status),
-        Condition::Completed => has_ended(status),
-    };
-    match await_container(
+    let waited = await_container(
         call.target.as_ref(),
         &container.reference,
         "meet its condition",
-        TO_MEET_CONDITION,
-        is_decided,
+        CONDITION_TIMEOUT,
+        |status| is_decided(condition, status),
     )
-    .await
-    {
+    .await;
+    match waited {
+        Ok(()) => {}
         Err(FaultError::Unproved(_)) if condition == Condition::Healthy => {
             return Err(Halt::error(format!("container {} is unhealthy", container.name)));
         }
-        decided => decided?,
+        Err(error) => return Err(error.into()),
     }
 
     let pod = container.current_pod(call).await?;
     let status = ContainerStatus::of(&pod, &container.reference.container);
-    match status
-        .exit()
-        .or(status.last_exit)
-        .filter(|_| condition != Condition::Started && has_ended(&status))
-    {
-        Some(exit) if exit.code != 0 => {
+    if condition == Condition::Started || status.is_running() {
+        return Ok(false);
+    }
+
+    match status.exit().or(status.last_exit) {
+        None => Ok(false),
+        Some(exit) if exit.code == 0 => Ok(true),
+        Some(exit) => {
             Err(Halt::error(format!("container {} exited ({})", container.name, exit.code)))
         }
-        exit => Ok(exit.is_some()),
     }
 }
 
-/// Docker is slow enough for Redis to listen before the next command of a runbook comes.
+/// Whether the container meets the condition, or has stopped so that waiting cannot help.
+fn is_decided(condition: Condition, status: &ContainerStatus<'_>) -> bool {
+    match condition {
+        Condition::Started => true,
+        Condition::Healthy => status.ready || !status.is_running(),
+        Condition::Completed => !status.is_running(),
+    }
+}
+
+/// If the container runs Redis, waits briefly until it listens. The real Docker is slow enough for
+/// Redis to listen before the runbook's next command.
 async fn await_port(call: &Call, container: &Container) -> Result<(), Halt> {
     let roles = Roles::of(&call.scope.set);
     let port = roles
@@ -402,10 +434,11 @@ async fn await_port(call: &Call, container: &Container) -> Result<(), Halt> {
         .find(|server| server.id.workload == container.service.key())
         .map(|server| server.port);
     let Some(port) = port else { return Ok(()) };
-    match Until::within(TO_LISTEN)
+
+    let waited = Until::within(LISTEN_TIMEOUT)
         .met(format!("{} to listen", container.name), || poll_port(call, container, port))
-        .await
-    {
+        .await;
+    match waited {
         // Docker's command succeeds even if the server then fails.
         Ok(()) | Err(TargetError::TimedOut(_) | TargetError::Missing(_)) => Ok(()),
         Err(error) => Err(error.into()),
@@ -413,18 +446,17 @@ async fn await_port(call: &Call, container: &Container) -> Result<(), Halt> {
 }
 
 async fn poll_port(call: &Call, container: &Container, port: u16) -> Result<Look<()>, TargetError> {
-    let sockets = call
-        .target
-        .exec(&container.reference, &["cat", "/proc/net/tcp", "/proc/net/tcp6"], b"")
-        .await?
-        .stdout;
-    // `0A` is the state of a socket that listens.
+    let command = ["cat", "/proc/net/tcp", "/proc/net/tcp6"];
+    let sockets = call.target.exec(&container.reference, &command, b"").await?.stdout;
+
+    // `0A` is the state of a listening socket.
     let listens = String::from_utf8_lossy(&sockets)
         .lines()
         .any(|line| line.contains(&format!(":{port:04X} ")) && line.contains(" 0A "));
     Ok(if listens { Look::Ready(()) } else { Look::NotYet(format!("port {port} is closed")) })
 }
 
+/// Prints the name of each container, as plain `docker` does after it has acted on it.
 pub(super) async fn print_names(call: &Call, containers: &[Container]) -> Result<(), Halt> {
     for container in containers {
         call.line(&container.name).await?;

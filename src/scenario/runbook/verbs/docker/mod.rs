@@ -1,4 +1,7 @@
 //! `docker` and `docker compose` for the services of a scenario. No call reaches a Docker daemon.
+//!
+//! The scenario runs each Compose service as a Deployment, and each of its containers as a pod.
+//! This module parses a runbook's command and dispatches it to the code that acts on those pods.
 
 mod binds;
 mod containers;
@@ -17,7 +20,7 @@ use crate::{manifest::Object, survival::fault::FaultError};
 use containers::Naming;
 use std::path::Path;
 
-/// Every verb with its flags.
+/// Every verb with its flags. `name|n` has a short form, and a flag that ends in `=` takes a value.
 pub(super) const VERBS: &[(&str, &str)] = &[
     ("exec", "interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= index="),
     (
@@ -36,12 +39,16 @@ pub(super) const VERBS: &[(&str, &str)] = &[
     ("up", "detach|d wait no-deps force-recreate no-recreate no-build remove-orphans timeout|t="),
     ("down", "volumes|v remove-orphans timeout|t="),
 ];
-/// The verbs that have fewer flags in `docker compose`, although another verb has those.
-const VERBS_OF_COMPOSE: &[(&str, &str)] =
+
+/// Replaces entries of [`VERBS`] for `docker compose`. These verbs lack flags that another verb of
+/// Compose has, so [`ONLY_OF_DOCKER`] cannot list those flags.
+const COMPOSE_OVERRIDES: &[(&str, &str)] =
     &[("cp", "index="), ("ps", "quiet|q all|a services status= filter= format=")];
+
 /// The flags between `docker compose` and its verb.
 pub(super) const COMPOSE_FLAGS: &str = "file|f= project-name|p= env-file= profile= ansi= progress=";
-/// The flags of [`VERBS`] that `docker` itself does not know.
+
+/// The flags of [`VERBS`] that plain `docker` does not know.
 pub(super) const ONLY_OF_COMPOSE: &[&str] = &[
     "no-TTY",
     "no-tty",
@@ -53,20 +60,23 @@ pub(super) const ONLY_OF_COMPOSE: &[&str] = &[
     "status",
     "stop",
 ];
-/// Those that `docker compose` does not know.
+
+/// The flags of [`VERBS`] that `docker compose` does not know.
 pub(super) const ONLY_OF_DOCKER: &[&str] = &["volumes-from", "network", "time"];
 
-/// A call whose words are supported.
-struct Command {
+/// A parsed command line whose verb and flags are supported.
+struct DockerCommand {
     naming: Naming,
+    /// `docker` or `docker compose`.
     program: &'static str,
-    /// The flags of `docker compose` itself.
-    project: Args,
+    /// The flags between `docker compose` and its verb.
+    project_flags: Args,
     verb: String,
     args: Args,
 }
 
-impl Command {
+impl DockerCommand {
+    /// Parses the arguments of `docker`, or of `docker-compose` if `is_compose` is set.
     fn parse(is_compose: bool, words: &[String]) -> Result<Self, Halt> {
         let (naming, words) = match words {
             _ if is_compose => (Naming::Services, words),
@@ -74,29 +84,37 @@ impl Command {
             [first, rest @ ..] if first == "container" => (Naming::Containers, rest),
             _ => (Naming::Containers, words),
         };
-        let (program, project) = match naming {
-            Naming::Services if words != ["--version"] => {
-                ("docker compose", Args::of_docker("docker compose", words, COMPOSE_FLAGS, true)?)
-            }
-            Naming::Services => ("docker compose", Args::of_words(words)),
-            Naming::Containers => ("docker", Args::of_words(words)),
+        let program = match naming {
+            Naming::Services => "docker compose",
+            Naming::Containers => "docker",
         };
 
-        let (verb, rest) = project.words.split_first().ok_or_else(|| unknown(program))?;
-        let name = format!("{program} {verb}");
-        let of_compose = VERBS_OF_COMPOSE.iter().filter(|_| naming == Naming::Services);
-        let args = match of_compose.chain(VERBS).find(|(known, _)| *known == verb.as_str()) {
-            Some((known, _)) if naming == Naming::Containers && ["up", "down"].contains(known) => {
-                return Err(unknown(&name));
-            }
-            Some((known, flags)) => {
-                Args::of_docker(&name, rest, flags, ["exec", "run"].contains(known))?
-            }
-            None if ["version", "--version"].contains(&verb.as_str()) => Args::default(),
-            None => return Err(unknown(&name)),
+        let project_flags = if naming == Naming::Services && words != ["--version"] {
+            Args::of_docker(program, words, COMPOSE_FLAGS, true)?
+        } else {
+            Args::of_words(words)
         };
-        require_own_flags(naming, &name, &args)?;
-        if verb == "up" && !args.is("detach", false)? && !args.is("wait", false)? {
+        let Some((verb, verb_words)) = project_flags.words.split_first() else {
+            return Err(unknown_command(program));
+        };
+
+        let name = format!("{program} {verb}");
+        let args = parse_verb_args(naming, &name, verb, verb_words)?;
+        refuse_flags_of_other_program(naming, &name, &args)?;
+
+        let verb = verb.clone();
+        let command = Self { naming, program, project_flags, verb, args };
+        command.refuse_unsupported_usage(&name)?;
+        Ok(command)
+    }
+
+    /// Refuses the forms of a supported verb that cannot work in a scenario. `name` is the program
+    /// with its verb.
+    fn refuse_unsupported_usage(&self, name: &str) -> Result<(), Halt> {
+        let args = &self.args;
+        let is_up = self.verb == "up";
+
+        if is_up && !args.is("detach", false)? && !args.is("wait", false)? {
             return Err(Halt::refused(name, "it would not return; add `-d`"));
         }
         if name == "docker compose rm" && !args.is("force", false)? {
@@ -110,40 +128,64 @@ impl Command {
                 "only `docker` has this filter; name the service",
             ));
         }
-        let other_file = project.all("env-file").find(|file| !Path::new(file).ends_with(".env"));
-        if let Some(file) = other_file.filter(|_| verb == "up") {
+
+        let other_env_file =
+            self.project_flags.all("env-file").find(|file| !Path::new(file).ends_with(".env"));
+        if is_up && let Some(file) = other_env_file {
             return Err(Halt::refused(
-                format!("{program} --env-file {file} up"),
+                format!("{} --env-file {file} up", self.program),
                 "the scenario has read `.env`; leave the flag out",
             ));
         }
-        Ok(Self { naming, program, verb: verb.clone(), args, project: project.clone() })
+        Ok(())
     }
 }
 
-/// The real program fails at a flag of the other one.
-fn require_own_flags(naming: Naming, command: &str, args: &Args) -> Result<(), Halt> {
-    let (foreign, owner) = match naming {
+/// Parses the words after the verb. `name` is the program with its verb, for messages.
+fn parse_verb_args(naming: Naming, name: &str, verb: &str, words: &[String]) -> Result<Args, Halt> {
+    if ["version", "--version"].contains(&verb) {
+        return Ok(Args::default());
+    }
+    if naming == Naming::Containers && ["up", "down"].contains(&verb) {
+        return Err(unknown_command(name));
+    }
+
+    let overrides: &[(&str, &str)] = match naming {
+        Naming::Services => COMPOSE_OVERRIDES,
+        Naming::Containers => &[],
+    };
+    let Some(&(_, flags)) = overrides.iter().chain(VERBS).find(|(known, _)| *known == verb) else {
+        return Err(unknown_command(name));
+    };
+
+    let takes_command = ["exec", "run"].contains(&verb);
+    Args::of_docker(name, words, flags, takes_command)
+}
+
+/// The real `docker` fails at a flag that only `docker compose` has, and the other way round.
+fn refuse_flags_of_other_program(naming: Naming, command: &str, args: &Args) -> Result<(), Halt> {
+    let (foreign_flags, other_program) = match naming {
         Naming::Containers => (ONLY_OF_COMPOSE, "docker compose"),
         Naming::Services => (ONLY_OF_DOCKER, "docker"),
     };
-    match foreign.iter().find(|flag| args.one(flag).is_some()) {
+    match foreign_flags.iter().find(|flag| args.one(flag).is_some()) {
         Some(flag) => Err(Halt::refused(
             format!("{command} --{flag}"),
-            format!("only `{owner}` has this flag; leave it out"),
+            format!("only `{other_program}` has this flag; leave it out"),
         )),
         None => Ok(()),
     }
 }
 
-fn unknown(command: &str) -> Halt {
+fn unknown_command(command: &str) -> Halt {
     let verbs: Vec<&str> = VERBS.iter().map(|(verb, _)| *verb).collect();
     Halt::refused(command, format!("a procedure can use {}", verbs.join(", ")))
 }
 
-/// Why these words of a script would be refused. A word with a variable may stand for anything.
+/// Returns the reason why a command in a script would be refused, without running it. Returns
+/// `None` if it is supported, or if the refused part has a variable, which may expand to anything.
 pub(in crate::scenario::runbook) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
-    match Command::parse(is_compose, words) {
+    match DockerCommand::parse(is_compose, words) {
         Err(Halt::Refused(reason)) if !reason.contains('$') => {
             Some(reason.replacen("was refused", "is not supported", 1))
         }
@@ -151,20 +193,22 @@ pub(in crate::scenario::runbook) fn refusal(is_compose: bool, words: &[String]) 
     }
 }
 
-/// Runs a call of `docker`, or of `docker-compose`.
+/// Runs a call of `docker`, or of `docker-compose` if `is_compose` is set.
 pub(super) async fn carry_out(
     call: &mut Call,
     is_compose: bool,
     words: &[String],
 ) -> Result<(), Halt> {
-    let Command { naming, program, project, verb, args } = Command::parse(is_compose, words)?;
+    let DockerCommand { naming, program, project_flags, verb, args } =
+        DockerCommand::parse(is_compose, words)?;
+
     if !call.scope.set.objects.iter().any(Object::is_of_compose) {
         return Err(Halt::refused(
             format!("{program} {verb}"),
             "the scenario runs no Compose project; use `kubectl`",
         ));
     }
-    require_own_project(&call.scope.set.objects, &project)?;
+    require_own_project(&call.scope.set.objects, &project_flags)?;
 
     match verb.as_str() {
         "exec" => exec::exec(call, naming, &args).await,
@@ -184,15 +228,20 @@ pub(super) async fn carry_out(
     }
 }
 
+/// Refuses a `-p` or `-f` that names another project than the one that the scenario runs.
 fn require_own_project(objects: &[Object], flags: &Args) -> Result<(), Halt> {
     let Some(project) = objects.iter().find_map(Object::project_name) else { return Ok(()) };
-    if let Some(other) = flags.one("project-name").filter(|name| *name != project) {
+
+    if let Some(other) = flags.one("project-name")
+        && other != project
+    {
         let why = format!(
             "the project of this scenario is {project}; set `name: {other}` in its Compose file"
         );
         return Err(Halt::refused(format!("docker compose -p {other}"), why));
     }
-    if let Some(other) = flags.all("file").find(|file| !is_file_of(objects, Path::new(file))) {
+
+    if let Some(other) = flags.all("file").find(|file| !is_project_file(objects, Path::new(file))) {
         return Err(Halt::refused(
             format!("docker compose -f {other}"),
             "the scenario does not run this file; add it to `manifests`",
@@ -201,8 +250,8 @@ fn require_own_project(objects: &[Object], flags: &Args) -> Result<(), Halt> {
     Ok(())
 }
 
-/// Only names are compared: a runbook has the paths of its server.
-fn is_file_of(objects: &[Object], file: &Path) -> bool {
+/// Compares only file names, because a runbook uses the paths of the server it was written for.
+fn is_project_file(objects: &[Object], file: &Path) -> bool {
     objects.iter().flat_map(Object::compose_files).any(|own| own.file_name() == file.file_name())
 }
 
@@ -215,13 +264,15 @@ impl From<FaultError> for Halt {
     }
 }
 
+/// Runs `docker logs` or `docker compose logs`.
 async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    // Docker takes anything but a count for `all`.
+    // Docker treats any value that is not a count as `all`.
     let tail = args.one("tail").and_then(|tail| tail.parse().ok()).unwrap_or(usize::MAX);
     let has_prefix = naming == Naming::Services && !args.is("no-log-prefix", false)?;
+
     for container in containers::chosen(call, naming, args).await? {
+        // Docker has one log for all starts of a container. A target keeps only the last two.
         let restarts = container.status().restarts;
-        // Docker has one log for all starts of a container. A target keeps the last two.
         let mut log = if restarts > 0 {
             call.target.logs(&container.reference, true).await?
         } else {
@@ -229,23 +280,23 @@ async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
         };
         log.extend(call.target.logs(&container.reference, false).await?);
         let log = String::from_utf8_lossy(&log);
-        let count = log.lines().count();
-        if restarts > 1 && count < tail {
-            return Err(Halt::refused(
-                "logs",
-                format!(
-                    "only the last two starts of {} have a log; add --tail {count}",
-                    container.name
-                ),
-            ));
+
+        let line_count = log.lines().count();
+        if restarts > 1 && line_count < tail {
+            let why = format!(
+                "only the last two starts of {} have a log; add --tail {line_count}",
+                container.name
+            );
+            return Err(Halt::refused("logs", why));
         }
+
         let prefix = if has_prefix { format!("{}  | ", container.name) } else { String::new() };
-        let shown: String = log
+        let output: String = log
             .lines()
-            .skip(count.saturating_sub(tail))
+            .skip(line_count.saturating_sub(tail))
             .flat_map(|line| [prefix.as_str(), line, "\n"])
             .collect();
-        call.out(shown).await?;
+        call.out(output).await?;
     }
     Ok(())
 }

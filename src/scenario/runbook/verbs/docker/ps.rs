@@ -1,4 +1,4 @@
-//! `docker ps` and `docker compose ps`. The name of a container serves as its id.
+//! Implements `docker ps` and `docker compose ps`. The name of a container also serves as its id.
 
 use super::{
     super::{Call, Halt, access::text, flags::Args},
@@ -6,80 +6,93 @@ use super::{
 };
 use crate::{
     base::assumption::{Assumption, Kind, Topic},
-    manifest::Object,
+    manifest::{Object, Roles},
 };
 
-const COLUMNS_OF_DOCKER: [(&str, &str); 4] =
+/// The columns of `docker ps`, each as its header and the name of the field that it shows.
+const DOCKER_COLUMNS: [(&str, &str); 4] =
     [("CONTAINER ID", "ID"), ("IMAGE", "Image"), ("STATUS", "Status"), ("NAMES", "Names")];
-const COLUMNS_OF_COMPOSE: [(&str, &str); 4] =
+/// The columns of `docker compose ps`, in the same form.
+const COMPOSE_COLUMNS: [(&str, &str); 4] =
     [("NAME", "Name"), ("IMAGE", "Image"), ("SERVICE", "Service"), ("STATUS", "Status")];
 
+/// The regular expression syntax that `--filter name=` does not support. `^` and `$` work.
+const UNSUPPORTED_IN_NAME: [char; 6] = ['*', '[', '(', '|', '\\', '+'];
+
+/// Lists the containers that pass the filters, as a table or by the template of `--format`.
 pub(super) async fn run(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
     let services = containers::services_named(call, &args.words).await?;
-    let mut shown = Vec::new();
+    let mut listed = Vec::new();
     for container in containers::of(call, &services).await? {
-        if is_shown(&container, args)? {
-            shown.push(container);
+        if passes_filters(&container, args)? {
+            listed.push(container);
         }
     }
+
     if args.words.is_empty() {
         record_missing_services(call).await?;
     }
 
-    let format = match args.one("format") {
-        _ if args.is("quiet", false)? => "{{.ID}}",
-        _ if args.is("services", false)? => "{{.Service}}",
-        Some(format) if format != "table" => format,
-        _ => {
-            return call
-                .out(table(
-                    &shown,
-                    if naming == Naming::Services { COLUMNS_OF_COMPOSE } else { COLUMNS_OF_DOCKER },
-                ))
-                .await;
-        }
+    let Some(template) = line_template(args)? else {
+        return call.out(render_table(&listed, naming)).await;
     };
-    if !format.contains("{{") {
-        return Err(Halt::refused(
-            format!("ps --format {format}"),
-            "only a template such as {{.Names}} is supported",
-        ));
-    }
-    for container in &shown {
-        call.line(fill_in(format.trim_start_matches("table "), container)?).await?;
+    for container in &listed {
+        call.line(render_line(template, container)?).await?;
     }
     Ok(())
 }
 
-/// A script that looks for a service which does not run here fails through no fault of its own.
+/// Returns the template for each container's line, or `None` for the default table.
+fn line_template(args: &Args) -> Result<Option<&str>, Halt> {
+    if args.is("quiet", false)? {
+        return Ok(Some("{{.ID}}"));
+    }
+    if args.is("services", false)? {
+        return Ok(Some("{{.Service}}"));
+    }
+
+    match args.one("format") {
+        None | Some("table") => Ok(None),
+        Some(format) if format.contains("{{") => Ok(Some(format.trim_start_matches("table "))),
+        Some(format) => Err(Halt::refused(
+            format!("ps --format {format}"),
+            "only a template such as {{.Names}} is supported",
+        )),
+    }
+}
+
+/// Records an assumption for each service beside Redis that has no container in the scenario. A
+/// script that looks for such a service fails through no fault of its own.
 async fn record_missing_services(call: &mut Call) -> Result<(), Halt> {
-    let running = containers::all(call).await?;
-    let is_missing = |service: &&Object| {
-        running.iter().all(|container| container.service.key() != service.key())
+    let containers = containers::all(call).await?;
+    let has_container = |service: &Object| {
+        containers.iter().any(|container| container.service.key() == service.key())
     };
-    let roles = crate::manifest::Roles::of(&call.scope.set);
-    let others = call.scope.set.beside_redis(&roles);
-    for service in others.into_iter().filter(is_missing) {
-        let text = format!(
+
+    let roles = Roles::of(&call.scope.set);
+    for service in call.scope.set.beside_redis(&roles) {
+        if has_container(service) {
+            continue;
+        }
+        let message = format!(
             "`ps` does not list {}, which has no container here; name the services that it needs",
             service.subject()
         );
-        call.applied.assumed.push(
-            Assumption::hindering(Kind::WithoutContainer, service.subject(), text)
-                .about(Topic::MissingFile),
-        );
+        let assumption = Assumption::hindering(Kind::WithoutContainer, service.subject(), message);
+        call.applied.assumed.push(assumption.about(Topic::MissingFile));
     }
     Ok(())
 }
 
-fn is_shown(container: &Container, args: &Args) -> Result<bool, Halt> {
+/// Whether the container is listed under `--filter`, `--status` and `--all`.
+fn passes_filters(container: &Container, args: &Args) -> Result<bool, Halt> {
     let mut states: Vec<&str> = args.all("status").collect();
-    let mut names = Vec::new();
+    let mut name_patterns = Vec::new();
     for filter in args.all("filter") {
         match filter.split_once('=') {
             Some(("status", state)) => states.push(state),
-            Some(("name", name)) if !name.contains(['*', '[', '(', '|', '\\', '+']) => {
-                names.push(name);
+            Some(("name", pattern)) if !pattern.contains(UNSUPPORTED_IN_NAME) => {
+                name_patterns.push(pattern);
             }
             _ => {
                 return Err(Halt::refused(
@@ -90,11 +103,8 @@ fn is_shown(container: &Container, args: &Args) -> Result<bool, Halt> {
         }
     }
 
-    let anchored = format!("^/{}$", container.name);
-    let has_name = names.is_empty()
-        || names
-            .iter()
-            .any(|name| anchored.contains(name) || anchored.replace('/', "").contains(name));
+    let has_name = name_patterns.is_empty()
+        || name_patterns.iter().any(|pattern| name_matches(&container.name, pattern));
     let is_in_state = if states.is_empty() {
         args.is("all", false)? || state(container) != "exited"
     } else {
@@ -103,13 +113,21 @@ fn is_shown(container: &Container, args: &Args) -> Result<bool, Halt> {
     Ok(has_name && is_in_state)
 }
 
+/// Whether the pattern is a part of the name. It may be anchored, as in `^redis$` or `^/redis$`.
+fn name_matches(name: &str, pattern: &str) -> bool {
+    let anchored = format!("^/{name}$");
+    anchored.contains(pattern) || anchored.replace('/', "").contains(pattern)
+}
+
 fn state(container: &Container) -> &'static str {
     if container.status().is_running() { "running" } else { "exited" }
 }
 
+/// Returns an empty string if the container has no health check or does not run.
 fn health(container: &Container) -> &'static str {
     let status = container.status();
-    if container.pod["spec"]["containers"][0]["readinessProbe"].is_null() || !status.is_running() {
+    let has_health_check = !container.pod["spec"]["containers"][0]["readinessProbe"].is_null();
+    if !has_health_check || !status.is_running() {
         ""
     } else if status.ready {
         "healthy"
@@ -118,53 +136,69 @@ fn health(container: &Container) -> &'static str {
     }
 }
 
-fn status(container: &Container) -> String {
+/// Returns the `STATUS` column, such as `Up 5 seconds (healthy)` or `Exited (0)`.
+fn status_text(container: &Container) -> String {
     let status = container.status();
-    let Some(since) = status.running_since() else {
-        return format!(
-            "Exited ({})",
-            status.exit().or(status.last_exit).map_or(0, |exit| exit.code)
-        );
+    let Some(started_at) = status.running_since() else {
+        let exit_code = status.exit().or(status.last_exit).map_or(0, |exit| exit.code);
+        return format!("Exited ({exit_code})");
     };
-    let health = match health(container) {
+
+    let seconds = started_at.elapsed().unwrap_or_default().as_secs();
+    let health_suffix = match health(container) {
         "" => "",
         "healthy" => " (healthy)",
         _ => " (health: starting)",
     };
-    format!("Up {} seconds{health}", since.elapsed().unwrap_or_default().as_secs())
+    format!("Up {seconds} seconds{health_suffix}")
 }
 
-fn field(container: &Container, name: &str) -> Option<String> {
-    Some(match name {
+/// Returns the value of a template field, or `None` if the field is not supported.
+fn field_value(container: &Container, field: &str) -> Option<String> {
+    Some(match field {
         "ID" | "Name" | "Names" => container.name.clone(),
         "Image" => text(&container.pod, "/spec/containers/0/image").to_owned(),
         "Service" => container.service.written_name().to_owned(),
         "State" => state(container).to_owned(),
         "Health" => health(container).to_owned(),
-        "Status" => status(container),
+        "Status" => status_text(container),
         _ => return None,
     })
 }
 
-fn fill_in(format: &str, container: &Container) -> Result<String, Halt> {
-    let format = format.replace("\\t", "\t");
-    let mut parts = format.split("{{");
+/// Replaces each `{{.Field}}` in the template with the container's value.
+fn render_line(template: &str, container: &Container) -> Result<String, Halt> {
+    let template = template.replace("\\t", "\t");
+    let mut parts = template.split("{{");
     let mut line = parts.next().unwrap_or_default().to_owned();
+
     for part in parts {
-        let filled = part.split_once("}}").and_then(|(name, rest)| {
-            Some(field(container, name.trim().strip_prefix('.')?)? + rest)
-        });
-        let supported =
-            "it has the fields ID, Name, Names, Image, Service, State, Health and Status";
-        line += &filled.ok_or_else(|| Halt::refused(format!("ps --format {format}"), supported))?;
+        if let Some((placeholder, literal)) = part.split_once("}}")
+            && let Some(field) = placeholder.trim().strip_prefix('.')
+            && let Some(value) = field_value(container, field)
+        {
+            line.push_str(&value);
+            line.push_str(literal);
+        } else {
+            return Err(Halt::refused(
+                format!("ps --format {template}"),
+                "it has the fields ID, Name, Names, Image, Service, State, Health and Status",
+            ));
+        }
     }
     Ok(line)
 }
 
-fn table(containers: &[Container], columns: [(&str, &str); 4]) -> String {
-    let mut lines = vec![columns.map(|(title, _)| title).join("   ")];
+fn render_table(containers: &[Container], naming: Naming) -> String {
+    let columns = match naming {
+        Naming::Containers => DOCKER_COLUMNS,
+        Naming::Services => COMPOSE_COLUMNS,
+    };
+
+    let mut lines = vec![columns.map(|(header, _)| header).join("   ")];
     for container in containers {
-        lines.push(columns.map(|(_, name)| field(container, name).unwrap_or_default()).join("   "));
+        let cells = columns.map(|(_, field)| field_value(container, field).unwrap_or_default());
+        lines.push(cells.join("   "));
     }
     lines.join("\n") + "\n"
 }

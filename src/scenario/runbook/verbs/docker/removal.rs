@@ -1,4 +1,5 @@
-//! `rm` and `down`. A removed container keeps only its named volumes and bound folders.
+//! Implements the Docker commands `rm` and `down`. Of a removed container, only its named volumes
+//! and bound folders remain.
 
 use super::{
     super::{
@@ -6,7 +7,7 @@ use super::{
         access::{list, text},
         flags::Args,
     },
-    containers::{self, Naming},
+    containers::{self, Container, Naming},
     lifecycle::{Ending, TIMEOUT, print_names, selected, stop_all, stop_services},
 };
 use crate::{
@@ -14,11 +15,12 @@ use crate::{
         assumption::{Assumption, Effect, Kind},
         wait::{Look, Until},
     },
-    manifest::{ManifestSet, Object},
+    manifest::{ManifestSet, Object, ObjectKey},
     survival::fault::{FaultError, is_gone},
 };
 use serde_json::json;
 
+/// Runs `docker compose down`.
 pub(super) async fn down(call: &mut Call, args: &Args) -> Result<(), Halt> {
     let removes_volumes = args.is("volumes", false)?;
     if removes_volumes && !args.words.is_empty() {
@@ -30,36 +32,19 @@ pub(super) async fn down(call: &mut Call, args: &Args) -> Result<(), Halt> {
 
     let services = selected(call, args).await?;
     stop_services(call, services.clone(), Ending::of(args)?).await?;
-    remove(call, &services).await?;
+    remove_containers(call, &services).await?;
 
     if removes_volumes {
-        for claim in own_volumes(&call.scope.set) {
-            empty(call, claim).await?;
+        for claim in project_claims(&call.scope.set) {
+            recreate_claim(call, claim).await?;
         }
     }
     Ok(())
 }
 
+/// Runs `docker rm` or `docker compose rm`.
 pub(super) async fn rm(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let (mut containers, ends_them, ending) = match naming {
-        Naming::Containers => {
-            (containers::chosen(call, naming, args).await?, args.is("force", false)?, Ending::Kill)
-        }
-        Naming::Services => {
-            let services = selected(call, args).await?;
-            (containers::of(call, &services).await?, args.is("stop", false)?, Ending::Stop(None))
-        }
-    };
-    if !ends_them {
-        let running = containers.iter().find(|container| container.status().is_running());
-        if let Some(running) = running.filter(|_| naming == Naming::Containers) {
-            return Err(Halt::error(format!(
-                "cannot remove container {}: it is running; stop it first",
-                running.name
-            )));
-        }
-        containers.retain(|container| !container.status().is_running());
-    }
+    let containers = containers_to_remove(call, naming, args).await?;
 
     let mut services: Vec<Object> =
         containers.iter().map(|container| container.service.clone()).collect();
@@ -71,25 +56,64 @@ pub(super) async fn rm(call: &mut Call, naming: Naming, args: &Args) -> Result<(
         ));
     }
 
-    stop_all(call, &containers, ending).await?;
-    remove(call, &services).await?;
-    if naming == Naming::Containers { print_names(call, &containers).await } else { Ok(()) }
+    let method = match naming {
+        Naming::Containers => Ending::Kill,
+        Naming::Services => Ending::Stop(None),
+    };
+    stop_all(call, &containers, method).await?;
+    remove_containers(call, &services).await?;
+
+    if naming == Naming::Containers {
+        print_names(call, &containers).await?;
+    }
+    Ok(())
 }
 
-async fn remove(call: &mut Call, services: &[Object]) -> Result<(), Halt> {
-    // A container that is gone is no longer a stopped one.
+/// Returns the containers that `rm` acts on. Plain `docker` fails at a running container unless it
+/// has `--force`. Compose skips a running container unless it has `--stop`.
+async fn containers_to_remove(
+    call: &mut Call,
+    naming: Naming,
+    args: &Args,
+) -> Result<Vec<Container>, Halt> {
+    if naming == Naming::Services {
+        let services = selected(call, args).await?;
+        let mut containers = containers::of(call, &services).await?;
+        if !args.is("stop", false)? {
+            containers.retain(|container| !container.status().is_running());
+        }
+        return Ok(containers);
+    }
+
+    let containers = containers::chosen(call, naming, args).await?;
+    if !args.is("force", false)?
+        && let Some(running) = containers.iter().find(|container| container.status().is_running())
+    {
+        return Err(Halt::error(format!(
+            "cannot remove container {}: it is running; stop it first",
+            running.name
+        )));
+    }
+    Ok(containers)
+}
+
+/// Scales the services to zero, and waits until their pods are gone.
+async fn remove_containers(call: &mut Call, services: &[Object]) -> Result<(), Halt> {
+    // Record the containers as started, because a removed container no longer counts as stopped.
     let containers = containers::of(call, services).await?;
     call.lifecycle.started.extend(containers.into_iter().map(|container| container.reference));
 
     for service in services {
         for file in service.copied_files() {
-            let text = format!(
+            let message = format!(
                 "Docker keeps what {} writes into the bound file {file}; here a new container \
                  lacks it",
                 service.subject()
             );
-            call.applied.assumed.push(Assumption::new(Kind::LostFiles, Effect::Helps, file, text));
+            let assumption = Assumption::new(Kind::LostFiles, Effect::Helps, file, message);
+            call.applied.assumed.push(assumption);
         }
+
         let pods = containers::pods_of(call, service).await?;
         call.target.patch(&service.key(), &json!({ "spec": { "replicas": 0 } })).await?;
         for pod in &pods {
@@ -99,46 +123,56 @@ async fn remove(call: &mut Call, services: &[Object]) -> Result<(), Halt> {
     Ok(())
 }
 
-/// The claims of the named volumes whose data `down --volumes` deletes.
-fn own_volumes(set: &ManifestSet) -> Vec<&Object> {
-    let mut external = Vec::new();
-    for service in &set.objects {
-        let Some(life) = service.life() else { continue };
-        let pod = &service.json["spec"]["template"]["spec"];
-        for mount in list(pod, "/containers/0/volumeMounts") {
-            if life.external_volumes.iter().any(|target| target == text(mount, "/mountPath")) {
-                let volumes =
-                    list(pod, "/volumes").iter().filter(|volume| volume["name"] == mount["name"]);
-                external
-                    .extend(volumes.map(|volume| text(volume, "/persistentVolumeClaim/claimName")));
-            }
-        }
-    }
+/// Returns the claims whose data `down --volumes` deletes: all named volumes but the external ones.
+fn project_claims(set: &ManifestSet) -> Vec<&Object> {
+    let external: Vec<&str> = set.objects.iter().flat_map(external_claim_names).collect();
     set.objects
         .iter()
         .filter(|claim| claim.docker_volume().is_some() && !external.contains(&claim.name()))
         .collect()
 }
 
-/// Replaces the claim by a new one, as the next `up` would create the volume.
-async fn empty(call: &Call, claim: &Object) -> Result<(), Halt> {
+/// Returns the names of the claims that stand for the external volumes of a service.
+fn external_claim_names(service: &Object) -> Vec<&str> {
+    let Some(life) = service.life() else { return Vec::new() };
+    let pod_spec = &service.json["spec"]["template"]["spec"];
+
+    let mut names = Vec::new();
+    for mount in list(pod_spec, "/containers/0/volumeMounts") {
+        let mount_path = text(mount, "/mountPath");
+        let is_external = life.external_volumes.iter().any(|target| target == mount_path);
+        if !is_external {
+            continue;
+        }
+        for volume in list(pod_spec, "/volumes") {
+            if volume["name"] == mount["name"] {
+                names.push(text(volume, "/persistentVolumeClaim/claimName"));
+            }
+        }
+    }
+    names
+}
+
+/// Replaces the claim with an empty one, because the next `up` would create the volume again.
+async fn recreate_claim(call: &Call, claim: &Object) -> Result<(), Halt> {
     let key = claim.key();
     if call.target.get(&key).await?.is_none() {
         return Ok(());
     }
-    call.target.delete(&key, None).await?;
 
-    let poll = || async {
-        Ok(if call.target.get(&key).await?.is_none() {
-            Look::Ready(())
-        } else {
-            Look::NotYet("it is in use".into())
-        })
-    };
+    call.target.delete(&key, None).await?;
     Until::within(TIMEOUT)
         .on(call.target.changes())
-        .met::<_, FaultError, _>(format!("{key} to be deleted"), poll)
+        .met(format!("{key} to be deleted"), || poll_claim_deleted(call, &key))
         .await?;
+
     call.target.apply(std::slice::from_ref(claim)).await?;
     Ok(())
+}
+
+async fn poll_claim_deleted(call: &Call, key: &ObjectKey) -> Result<Look<()>, FaultError> {
+    match call.target.get(key).await? {
+        None => Ok(Look::Ready(())),
+        Some(_) => Ok(Look::NotYet("it is in use".into())),
+    }
 }

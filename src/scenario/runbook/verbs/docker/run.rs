@@ -1,5 +1,5 @@
-//! `docker run` and `docker compose run`, for one command that ends. Its container is removed
-//! afterwards.
+//! Implements `docker run` and `docker compose run` for a command that terminates. The command runs
+//! in a helper pod, which is removed afterwards.
 
 use super::{
     super::{
@@ -23,34 +23,36 @@ use crate::{
     targets::{ExecOutput, image::shell::is_shell},
 };
 use serde_json::{Value, json};
-use std::net::Ipv4Addr;
+use std::{net::Ipv4Addr, sync::Arc};
 
 /// The exit code of a shell that does not find a program.
-const NOT_FOUND: i32 = 127;
+const COMMAND_NOT_FOUND: i32 = 127;
 
+/// Runs the command in a new container of an image or a service, and forwards its output.
 pub(super) async fn run(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let (name, arguments) =
-        args.words.split_first().ok_or_else(|| Halt::error("run needs an image or a service"))?;
-    let set = std::sync::Arc::clone(&call.scope.set);
+    let Some((name, arguments)) = args.words.split_first() else {
+        return Err(Halt::error("run needs an image or a service"));
+    };
+
+    let set = Arc::clone(&call.scope.set);
     let mut spec = match naming {
-        Naming::Containers => pod_of_image(&set, name, args)?,
-        Naming::Services => Box::pin(pod_of_service(call, name, args)).await?,
+        Naming::Containers => pod_spec_for_image(&set, name, args)?,
+        Naming::Services => Box::pin(pod_spec_for_service(call, name, args)).await?,
     };
     let command = command_line(&spec["containers"][0], arguments, args)?;
     set_user(&mut spec, args)?;
     let mut binds = mount_volumes(call, &mut spec, naming, args).await?;
 
-    let namespace = set
-        .objects
-        .iter()
-        .find(|object| object.is_of_compose())
-        .map_or("default", Object::namespace);
+    let first_service = set.objects.iter().find(|object| object.is_of_compose());
+    let namespace = first_service.map_or("default", Object::namespace);
     let helper = Helper::start(call, namespace, spec).await?;
-    let output = run_in(call, &helper, &mut binds, naming, args, &command).await;
+    let result = run_with_binds(call, &helper, &mut binds, naming, args, &command).await;
     helper.remove(call).await?;
 
-    let output = output?;
-    if let Some(image) = helper.applied.stand_ins.first().filter(|_| output.code == NOT_FOUND) {
+    let output = result?;
+    if output.code == COMMAND_NOT_FOUND
+        && let Some(image) = helper.applied.stand_ins.first()
+    {
         return Err(Halt::Here(format!(
             "the stand-in for {image} may lack a program: {}",
             String::from_utf8_lossy(&output.stderr).trim()
@@ -59,7 +61,8 @@ pub(super) async fn run(call: &mut Call, naming: Naming, args: &Args) -> Result<
     show(call, output).await
 }
 
-async fn run_in(
+/// Copies the bound folders into the helper pod, runs the command, and copies the changes back.
+async fn run_with_binds(
     call: &mut Call,
     helper: &Helper,
     binds: &mut [Bind],
@@ -77,13 +80,14 @@ async fn run_in(
     Ok(output)
 }
 
-fn pod_of_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, Halt> {
+/// Returns the pod `spec` for `docker run IMAGE`.
+fn pod_spec_for_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, Halt> {
     let networks = network_names(set);
-    // Docker's default network has no names of services. No name server answers a pod with this
-    // policy.
     let dns_policy = match args.one("network") {
+        // Service names do not resolve on Docker's default network. Likewise, no name server
+        // answers a pod with this policy.
         None | Some("bridge" | "none") => {
-            refuse_addresses(args, &networks)?;
+            refuse_ip_addresses(args, &networks)?;
             "Default"
         }
         Some(network) if networks.iter().any(|name| name == network) => "ClusterFirst",
@@ -94,123 +98,157 @@ fn pod_of_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, Ha
             ));
         }
     };
-    Ok(
-        json!({ "dnsPolicy": dns_policy, "enableServiceLinks": false, "volumes": [], "containers": [{ "image": image, "volumeMounts": [] }] }),
-    )
+
+    Ok(json!({
+        "dnsPolicy": dns_policy,
+        "enableServiceLinks": false,
+        "volumes": [],
+        "containers": [{ "image": image, "volumeMounts": [] }],
+    }))
 }
 
-/// Docker keeps a container outside the networks of the project from their addresses. A pod would
-/// reach them.
-fn refuse_addresses(args: &Args, networks: &[String]) -> Result<(), Halt> {
-    let words = args.words.iter().skip(1).map(String::as_str).chain(args.all("env"));
-    for part in words.flat_map(|word| {
-        word.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.')
-    }) {
-        let Ok(address) = part.parse::<Ipv4Addr>() else { continue };
-        if !address.is_loopback() && !address.is_unspecified() && address != HOST_GATEWAY {
-            let why = format!(
-                "outside the project's networks it cannot reach {address}; give `--network` one \
-                 of: {}",
-                networks.join(", ")
-            );
-            return Err(Halt::refused("run", why));
+/// Refuses IP addresses in the command and its variables. In Docker, a container outside the
+/// project's networks cannot reach their addresses, but a pod could.
+fn refuse_ip_addresses(args: &Args, networks: &[String]) -> Result<(), Halt> {
+    let command = args.words.iter().skip(1).map(String::as_str);
+    let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '.';
+
+    for word in command.chain(args.all("env")) {
+        for part in word.split(is_separator) {
+            let Ok(address) = part.parse::<Ipv4Addr>() else { continue };
+            let is_allowed =
+                address.is_loopback() || address.is_unspecified() || address == HOST_GATEWAY;
+            if !is_allowed {
+                let why = format!(
+                    "outside the project's networks it cannot reach {address}; give `--network` \
+                     one of: {}",
+                    networks.join(", ")
+                );
+                return Err(Halt::refused("run", why));
+            }
         }
     }
     Ok(())
 }
 
-/// What Docker calls the networks of the project.
+/// Returns the names that Docker gives the project's networks, sorted.
 fn network_names(set: &ManifestSet) -> Vec<String> {
     let mut names = Vec::new();
     for service in &set.objects {
-        for (key, name) in service.life().into_iter().flat_map(|life| life.wiring.networks) {
-            names.push(name.unwrap_or_else(|| {
-                format!("{}_{key}", service.project_name().unwrap_or_default())
-            }));
+        let Some(life) = service.life() else { continue };
+        let project = service.project_name().unwrap_or_default();
+        for (key, explicit_name) in life.wiring.networks {
+            names.push(explicit_name.unwrap_or_else(|| format!("{project}_{key}")));
         }
     }
+
     names.sort();
     names.dedup();
     names
 }
 
-/// Also starts the services that this one depends on, as Compose does.
-async fn pod_of_service(call: &mut Call, name: &str, args: &Args) -> Result<Value, Halt> {
-    let services = containers::services_named(call, &[name.to_owned()]).await?;
+/// Returns the pod `spec` for `docker compose run SERVICE`. Like Compose, it first starts the
+/// services that this one depends on.
+async fn pod_spec_for_service(call: &mut Call, name: &str, args: &Args) -> Result<Value, Halt> {
+    let service = containers::services_named(call, &[name.to_owned()]).await?.remove(0);
+
     if !args.is("no-deps", false)? {
-        let dependencies =
-            extended(services.clone(), &containers::services(call).await?, needs).split_off(1);
+        let deployed = containers::services(call).await?;
+        // The first entry is the service itself.
+        let dependencies = extended(vec![service.clone()], &deployed, needs).split_off(1);
         bring_up(call, dependencies, &[], true).await?;
-        await_conditions(call, &services).await?;
+        await_conditions(call, std::slice::from_ref(&service)).await?;
     }
 
-    call.lifecycle.entered.push(services[0].key());
-    let mut spec = services[0].json["spec"]["template"]["spec"].clone();
-    pointer::remove(&mut spec, "/containers/0/readinessProbe");
-    if services[0].has_bind_mounts() {
-        let subject = services[0].subject();
-        let text = format!(
+    call.lifecycle.entered.push(service.key());
+    if service.has_bind_mounts() {
+        let subject = service.subject();
+        let message = format!(
             "the folders that {subject} binds are copies here, and its files do not reach this \
              machine; bind one with `run -v`"
         );
-        call.applied
-            .assumed
-            .push(Assumption::hindering(Kind::Ignored, subject, text).about(Topic::MissingFile));
+        let assumption = Assumption::hindering(Kind::Ignored, subject, message);
+        call.applied.assumed.push(assumption.about(Topic::MissingFile));
     }
+
+    let mut spec = service.json["spec"]["template"]["spec"].clone();
+    pointer::remove(&mut spec, "/containers/0/readinessProbe");
     Ok(spec)
 }
 
-/// The entry point and its arguments. Only an image's entry point that passes any command on can be
-/// left out.
+/// Returns the entry point followed by its arguments.
 fn command_line(container: &Value, arguments: &[String], args: &Args) -> Result<Vec<String>, Halt> {
-    let written = |field| -> Vec<String> {
-        list(container, field)
-            .iter()
-            .filter_map(Value::as_str)
-            .map(|word| expand(word, &|_| None))
-            .collect()
+    let entrypoint_flag = args.one("entrypoint");
+    let mut words = match entrypoint_flag {
+        Some(entrypoint) => split_entrypoint(entrypoint)?,
+        None => declared_entrypoint(container)?,
     };
-    let given = args.one("entrypoint");
-    if let Some(entrypoint) = given.filter(|entrypoint| entrypoint.contains(['"', '\''])) {
-        return Err(Halt::refused(
-            format!("run --entrypoint {entrypoint}"),
-            "give only the program there, and its arguments at the end",
-        ));
-    }
 
-    let mut words: Vec<String> = given.map_or_else(
-        || written("/command"),
-        |given| given.split_whitespace().map(str::to_owned).collect(),
-    );
-    let image = text(container, "/image");
-    let reference = ImageRef::parse(image);
-    if words.is_empty() && given.is_none() && !reference.is_official() && !is_shell(&reference) {
-        return Err(Halt::refused(
-            format!("run {image}"),
-            "the entry point of its image is unknown; add `--entrypoint`",
-        ));
-    }
-    words.extend(if arguments.is_empty() && given.is_none() {
-        written("/args")
+    if arguments.is_empty() && entrypoint_flag.is_none() {
+        words.extend(declared_words(container, "/args"));
     } else {
-        arguments.to_vec()
-    });
+        words.extend_from_slice(arguments);
+    }
 
-    let program = words.first().map_or("-", String::as_str);
-    if program.starts_with('-')
-        || program.ends_with(".conf")
-        || products::is_redis_with(program, "-server")
-    {
+    if starts_server(&words) {
         return Err(Halt::refused(
-            format!("run {image}"),
+            format!("run {}", text(container, "/image")),
             "it would not end; give it a command, or start a service with `docker compose up -d`",
         ));
     }
     Ok(words)
 }
 
+/// Splits the value of `--entrypoint` into words. Quoting is not supported.
+fn split_entrypoint(entrypoint: &str) -> Result<Vec<String>, Halt> {
+    if entrypoint.contains(['"', '\'']) {
+        return Err(Halt::refused(
+            format!("run --entrypoint {entrypoint}"),
+            "give only the program there, and its arguments at the end",
+        ));
+    }
+    Ok(entrypoint.split_whitespace().map(str::to_owned).collect())
+}
+
+/// Returns the entry point that the container declares. It may be empty only for an image whose own
+/// entry point passes any command on, and can therefore be left out.
+fn declared_entrypoint(container: &Value) -> Result<Vec<String>, Halt> {
+    let words = declared_words(container, "/command");
+
+    let image = text(container, "/image");
+    let reference = ImageRef::parse(image);
+    let passes_commands_on = reference.is_official() || is_shell(&reference);
+    if words.is_empty() && !passes_commands_on {
+        return Err(Halt::refused(
+            format!("run {image}"),
+            "the entry point of its image is unknown; add `--entrypoint`",
+        ));
+    }
+    Ok(words)
+}
+
+/// Returns the container's `command` or `args`, with each `$$` unescaped.
+fn declared_words(container: &Value, field: &str) -> Vec<String> {
+    list(container, field)
+        .iter()
+        .filter_map(Value::as_str)
+        .map(|word| expand(word, &|_| None))
+        .collect()
+}
+
+/// Whether the command would start a server. The Redis image does that if the command is empty, or
+/// begins with a flag or a config file.
+fn starts_server(command: &[String]) -> bool {
+    let Some(program) = command.first() else { return true };
+    program.starts_with('-')
+        || program.ends_with(".conf")
+        || products::is_redis_with(program, "-server")
+}
+
+/// Applies `--user UID[:GID]` to the pod.
 fn set_user(spec: &mut Value, args: &Args) -> Result<(), Halt> {
     let Some(user) = args.one("user") else { return Ok(()) };
+
     let numbers = user.replace("root", "0");
     let (uid, gid) = numbers.split_once(':').unwrap_or((&numbers, "0"));
     let (Ok(uid), Ok(gid)) = (uid.parse::<u32>(), gid.parse::<u32>()) else {
@@ -219,6 +257,7 @@ fn set_user(spec: &mut Value, args: &Args) -> Result<(), Halt> {
             "only its image knows this name; give the number",
         ));
     };
+
     spec["securityContext"]["runAsUser"] = uid.into();
     spec["securityContext"]["runAsGroup"] = gid.into();
     Ok(())
@@ -233,7 +272,7 @@ async fn mount_volumes(
 ) -> Result<Vec<Bind>, Halt> {
     for name in args.all("volumes-from") {
         let container = containers::named(call, Naming::Containers, name, args).await?.remove(0);
-        mount_volumes_of(spec, &container.service)?;
+        mount_service_volumes(spec, &container.service)?;
     }
 
     let mut binds = Vec::new();
@@ -245,47 +284,57 @@ async fn mount_volumes(
             _ => return Err(Halt::refused(format!("run -v {volume}"), "write SOURCE:TARGET")),
         };
         let is_read_only = options.split(',').any(|option| option == "ro");
-        if source.starts_with(['/', '.']) {
+
+        let is_folder = source.starts_with(['/', '.']);
+        if is_folder {
             binds.push(Bind::new(call, source, target, is_read_only)?);
-            mount(spec, json!({ "emptyDir": {} }), json!({ "mountPath": target }));
+            add_mount(spec, json!({ "emptyDir": {} }), json!({ "mountPath": target }));
         } else {
-            let claim = json!({ "persistentVolumeClaim": { "claimName": claim_named(&call.scope.set, source, naming)? } });
-            mount(spec, claim, json!({ "mountPath": target, "readOnly": is_read_only }));
+            let claim_name = claim_for_volume(&call.scope.set, source, naming)?;
+            let claim = json!({ "persistentVolumeClaim": { "claimName": claim_name } });
+            add_mount(spec, claim, json!({ "mountPath": target, "readOnly": is_read_only }));
         }
     }
     Ok(binds)
 }
 
-fn mount_volumes_of(spec: &mut Value, service: &Object) -> Result<(), Halt> {
-    let pod = &service.json["spec"]["template"]["spec"];
-    for own in list(pod, "/containers/0/volumeMounts") {
-        let Some(volume) =
-            list(pod, "/volumes").iter().find(|volume| volume["name"] == own["name"])
-        else {
+/// Adds all mounts of a service, for `--volumes-from`.
+fn mount_service_volumes(spec: &mut Value, service: &Object) -> Result<(), Halt> {
+    let service_spec = &service.json["spec"]["template"]["spec"];
+    let volumes = list(service_spec, "/volumes");
+
+    for mount in list(service_spec, "/containers/0/volumeMounts") {
+        let Some(volume) = volumes.iter().find(|volume| volume["name"] == mount["name"]) else {
             continue;
         };
-        if volume["emptyDir"].is_object() && own["subPath"].is_null() {
+        if volume["emptyDir"].is_object() && mount["subPath"].is_null() {
             let why = format!(
                 "{} of {} is on no named volume; give it one",
-                text(own, "/mountPath"),
+                text(mount, "/mountPath"),
                 service.subject()
             );
             return Err(Halt::refused("run --volumes-from", why));
         }
-        mount(spec, volume.clone(), own.clone());
+        add_mount(spec, volume.clone(), mount.clone());
     }
     Ok(())
 }
 
-/// Docker would create an empty volume for a name that it does not know, which no procedure means.
-fn claim_named<'s>(set: &'s ManifestSet, name: &str, naming: Naming) -> Result<&'s str, Halt> {
+/// Returns the name of the claim that stands for a named volume. Refuses an unknown name: Docker
+/// would create an empty volume for it, which no procedure intends.
+fn claim_for_volume<'s>(set: &'s ManifestSet, name: &str, naming: Naming) -> Result<&'s str, Halt> {
     let project = set.objects.iter().find_map(Object::project_name).unwrap_or_default();
-    let with_project = format!("{project}_{name}");
-    let is_it =
-        |volume: &str| volume == name || naming == Naming::Services && volume == with_project;
-    if let Some(claim) = set.objects.iter().find(|claim| claim.docker_volume().is_some_and(is_it)) {
-        return Ok(claim.name());
+    let prefixed_name = format!("{project}_{name}");
+    let may_omit_prefix = naming == Naming::Services;
+
+    for claim in &set.objects {
+        let Some(volume) = claim.docker_volume() else { continue };
+        let matches_with_prefix = may_omit_prefix && volume == prefixed_name;
+        if volume == name || matches_with_prefix {
+            return Ok(claim.name());
+        }
     }
+
     let known: Vec<&str> = set.objects.iter().filter_map(Object::docker_volume).collect();
     Err(Halt::refused(
         format!("run -v {name}"),
@@ -293,8 +342,8 @@ fn claim_named<'s>(set: &'s ManifestSet, name: &str, naming: Naming) -> Result<&
     ))
 }
 
-/// A later mount replaces an earlier one at the same path.
-fn mount(spec: &mut Value, mut volume: Value, mut mount: Value) {
+/// Adds a volume to the pod and mounts it. The mount replaces an earlier one at the same path.
+fn add_mount(spec: &mut Value, mut volume: Value, mut mount: Value) {
     let mut volumes = list(spec, "/volumes").to_vec();
     volume["name"] = format!("run-{}", volumes.len()).into();
     mount["name"] = volume["name"].clone();

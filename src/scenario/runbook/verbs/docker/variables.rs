@@ -1,5 +1,7 @@
-//! Finds the variables that a block sets for `docker compose up`. The scenario has read its project
-//! without them.
+//! Finds the environment variables that a runbook's code block sets for `docker compose up`.
+//!
+//! The scenario has already read its Compose project without them, so they have no effect. The
+//! report states that as an assumption.
 
 use super::super::Call;
 use crate::{
@@ -8,8 +10,8 @@ use crate::{
 };
 use std::{collections::BTreeSet, env, fs};
 
-/// Bash and the run set these in every block.
-const OF_EVERY_BLOCK: [&str; 9] = [
+/// The variables that Bash or this program sets in every block.
+const ALWAYS_SET: [&str; 9] = [
     "_",
     "BASH_ENV",
     "DOCKER_CONFIG",
@@ -21,36 +23,44 @@ const OF_EVERY_BLOCK: [&str; 9] = [
     "SHLVL",
 ];
 
-/// A record for each such variable that the files of these services name.
+/// Returns an assumption for each variable that the block has set or changed, and that the Compose
+/// files of these services mention.
 pub(super) fn unread(call: &Call, services: &[Object]) -> Vec<Assumption> {
-    let files = text_of_files(call, services);
-    let words: BTreeSet<&str> =
-        files.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').collect();
+    let compose_text = read_compose_files(call, services);
+    let mentioned: BTreeSet<&str> = compose_text
+        .split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+        .collect();
 
-    let mut records = Vec::new();
+    let mut assumptions = Vec::new();
     for (name, value) in &call.variables {
-        if !words.contains(name.as_str()) || OF_EVERY_BLOCK.contains(&name.as_str()) {
+        if !mentioned.contains(name.as_str()) || ALWAYS_SET.contains(&name.as_str()) {
             continue;
         }
-        let at_start = call.scope.variables.get(name).cloned().or_else(|| env::var(name).ok());
-        if at_start.as_ref() != Some(value) {
+
+        let initial_value = call.scope.variables.get(name).cloned().or_else(|| env::var(name).ok());
+        if initial_value.as_ref() != Some(value) {
             let why = "was not used: `up` starts the services as the scenario read them; apply a \
                        variant instead";
-            records.push(Assumption::not_asked(format!("the variable {name}"), why));
+            assumptions.push(Assumption::not_asked(format!("the variable {name}"), why));
         }
     }
-    records
+    assumptions
 }
 
-fn text_of_files(call: &Call, services: &[Object]) -> String {
+/// Returns the joined text of the files that define these services. Skips files that cannot or may
+/// not be read.
+fn read_compose_files(call: &Call, services: &[Object]) -> String {
+    let mut files = BTreeSet::new();
+    for service in services {
+        files.extend(service.places.values().map(|place| &place.file));
+        files.insert(&service.place.file);
+    }
+
     let trust = &call.scope.options.trust;
-    let places =
-        services.iter().flat_map(|service| service.places.values().chain([&service.place]));
-    let files: BTreeSet<_> = places.map(|place| &place.file).collect();
-    let readable =
-        files.into_iter().filter(|file| is_manifest_name(file) && trust.admits_path(file));
-    readable
+    let contents: Vec<String> = files
+        .into_iter()
+        .filter(|file| is_manifest_name(file) && trust.admits_path(file))
         .filter_map(|file| fs::read_to_string(file.under(trust.root())).ok())
-        .collect::<Vec<_>>()
-        .join("\n")
+        .collect();
+    contents.join("\n")
 }

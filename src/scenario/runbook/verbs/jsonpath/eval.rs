@@ -1,20 +1,22 @@
-//! Applies a template to an object.
+//! Evaluates a parsed JSONPath template against an object. The error messages follow those of
+//! `kubectl`, which is written in Go.
 
-use super::{Compare, Node, Side, Step, printed};
+use super::{Compare, Node, Side, SliceBounds, Step, printed};
 use serde_json::Value;
 use std::cmp::Ordering;
 
-pub(super) fn render(nodes: &[Node], object: &Value, text: &mut String) -> Result<(), String> {
+/// Appends to `output` the text that the nodes print for this object.
+pub(super) fn render(nodes: &[Node], object: &Value, output: &mut String) -> Result<(), String> {
     for node in nodes {
         match node {
-            Node::Text(plain) => text.push_str(plain),
+            Node::Text(text) => output.push_str(text),
             Node::Path(steps) => {
                 let values: Vec<_> = find(steps, object)?.into_iter().map(printed).collect();
-                text.push_str(&values.join(" "));
+                output.push_str(&values.join(" "));
             }
-            Node::Range(steps, body) => {
-                for item in find(steps, object)? {
-                    render(body, item, text)?;
+            Node::Range { path, body } => {
+                for item in find(path, object)? {
+                    render(body, item, output)?;
                 }
             }
         }
@@ -22,45 +24,39 @@ pub(super) fn render(nodes: &[Node], object: &Value, text: &mut String) -> Resul
     Ok(())
 }
 
+/// Returns the values at a path.
 pub(super) fn find<'v>(steps: &[Step], object: &'v Value) -> Result<Vec<&'v Value>, String> {
     let mut values = vec![object];
     for step in steps {
-        values = apply(step, &values)?;
+        values = apply_step(step, &values)?;
     }
     Ok(values)
 }
 
-fn apply<'v>(step: &Step, values: &[&'v Value]) -> Result<Vec<&'v Value>, String> {
-    let mut found = Vec::new();
+fn apply_step<'v>(step: &Step, values: &[&'v Value]) -> Result<Vec<&'v Value>, String> {
+    let mut results = Vec::new();
+
+    // The results of a union are ordered by path first; all others are ordered by value.
     if let Step::Union(paths) = step {
         for path in paths {
             for value in values {
-                found.extend(find(path, value)?);
+                results.extend(find(path, value)?);
             }
         }
-        return Ok(found);
+        return Ok(results);
     }
+
     for value in values {
         match step {
-            Step::Field(name) => found.extend(value.get(name)),
-            Step::Every => found.extend(children(value)),
-            Step::Descend => descend(value, &mut found),
-            Step::Slice { start, end, step, single } => {
-                found.extend(slice(value, (*start, *end, *step), *single)?);
-            }
-            Step::Filter { left, right } => {
-                let unfit =
-                    || format!("{} is not array or slice and cannot be filtered", printed(value));
-                for item in items(value).ok_or_else(unfit)? {
-                    if holds(item, left, right.as_ref())? {
-                        found.push(item);
-                    }
-                }
-            }
+            Step::Field(name) => results.extend(value.get(name)),
+            Step::Every => results.extend(children(value)),
+            Step::Descend => collect_recursively(value, &mut results),
+            Step::Slice(bounds) => results.extend(slice(value, *bounds)?),
+            Step::Filter { left, right } => results.extend(filter(value, left, right.as_ref())?),
             Step::Union(_) => {}
         }
     }
-    Ok(found)
+    Ok(results)
 }
 
 fn children(value: &Value) -> Vec<&Value> {
@@ -71,15 +67,16 @@ fn children(value: &Value) -> Vec<&Value> {
     }
 }
 
-fn descend<'v>(value: &'v Value, found: &mut Vec<&'v Value>) {
-    found.push(value);
+/// Adds the value and all values nested in it to `results`.
+fn collect_recursively<'v>(value: &'v Value, results: &mut Vec<&'v Value>) {
+    results.push(value);
     for child in children(value) {
-        descend(child, found);
+        collect_recursively(child, results);
     }
 }
 
-/// The items of a list; null is an empty one, as Go's nil slice.
-fn items(value: &Value) -> Option<&[Value]> {
+/// Returns `None` if the value is not an array. Null counts as an empty array, like Go's nil slice.
+fn array_items(value: &Value) -> Option<&[Value]> {
     match value {
         Value::Array(items) => Some(items),
         Value::Null => Some(&[]),
@@ -87,8 +84,7 @@ fn items(value: &Value) -> Option<&[Value]> {
     }
 }
 
-/// A value's type as Go calls it.
-fn type_of(value: &Value) -> &'static str {
+fn go_type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "nil",
         Value::Bool(_) => "bool",
@@ -100,40 +96,78 @@ fn type_of(value: &Value) -> &'static str {
     }
 }
 
-fn slice(
-    value: &Value,
-    (start, end, step): (Option<i64>, Option<i64>, i64),
-    single: bool,
-) -> Result<Vec<&Value>, String> {
+fn slice(value: &Value, bounds: SliceBounds) -> Result<Vec<&Value>, String> {
     if value.is_null() {
         return Ok(Vec::new());
     }
-    let items = items(value).ok_or_else(|| format!("{} is not array or slice", type_of(value)))?;
+    let Some(items) = array_items(value) else {
+        return Err(format!("{} is not array or slice", go_type_name(value)));
+    };
+
     let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
-    let from_end = |at: i64| if at < 0 { at + length } else { at };
-    let start = from_end(start.unwrap_or(0));
-    let end = if single { start + 1 } else { end.map_or(length, from_end) };
+    let absolute = |index: i64| if index < 0 { index + length } else { index };
+    let (start, end, step) = match bounds {
+        SliceBounds::Index(index) => (absolute(index), absolute(index) + 1, 1),
+        SliceBounds::Range { start, end, step } => {
+            (start.map_or(0, absolute), end.map_or(length, absolute), step)
+        }
+    };
     if start == end {
         return Ok(Vec::new());
     }
-    let bounds = |index: i64| format!("array index out of bounds: index {index}, length {length}");
+    check_bounds(start, end, length)?;
+
+    let to_usize = |number: i64| usize::try_from(number).unwrap_or_default();
+    let selected = &items[to_usize(start)..to_usize(end)];
+    Ok(selected.iter().step_by(to_usize(step).max(1)).collect())
+}
+
+/// Fails unless `start..end` is a range within an array of this length.
+fn check_bounds(start: i64, end: i64, length: i64) -> Result<(), String> {
+    let out_of_bounds =
+        |index: i64| format!("array index out of bounds: index {index}, length {length}");
+
     if !(0..length).contains(&start) {
-        return Err(bounds(start));
+        return Err(out_of_bounds(start));
     }
     if !(0..=length).contains(&end) {
-        return Err(bounds(end - 1));
+        return Err(out_of_bounds(end - 1));
     }
     if start > end {
         return Err(format!("starting index {start} is greater than ending index {end}"));
     }
-    let index = |at: i64| usize::try_from(at).unwrap_or_default();
-    Ok(items[index(start)..index(end)].iter().step_by(index(step).max(1)).collect())
+    Ok(())
 }
 
-fn holds(item: &Value, left: &Side, right: Option<&(Compare, Side)>) -> Result<bool, String> {
-    let Some(left) = side(item, left)? else { return Ok(false) };
+/// Returns the items of an array that pass a filter.
+fn filter<'v>(
+    value: &'v Value,
+    left: &Side,
+    right: Option<&(Compare, Side)>,
+) -> Result<Vec<&'v Value>, String> {
+    let Some(items) = array_items(value) else {
+        return Err(format!("{} is not array or slice and cannot be filtered", printed(value)));
+    };
+
+    let mut passed = Vec::new();
+    for item in items {
+        if passes_filter(item, left, right)? {
+            passed.push(item);
+        }
+    }
+    Ok(passed)
+}
+
+/// A filter without a right operand only tests that the left one exists.
+fn passes_filter(
+    item: &Value,
+    left: &Side,
+    right: Option<&(Compare, Side)>,
+) -> Result<bool, String> {
+    let Some(left) = operand_value(item, left)? else { return Ok(false) };
     let Some((compare, right)) = right else { return Ok(true) };
-    let Some(right) = side(item, right)? else { return Ok(false) };
+    let Some(right) = operand_value(item, right)? else { return Ok(false) };
+
     let order = match (left, right) {
         (Value::String(left), Value::String(right)) => left.cmp(right),
         (Value::Bool(left), Value::Bool(right)) => left.cmp(right),
@@ -145,8 +179,9 @@ fn holds(item: &Value, left: &Side, right: Option<&(Compare, Side)>) -> Result<b
     Ok(compare(order))
 }
 
-fn side<'v>(item: &'v Value, side: &'v Side) -> Result<Option<&'v Value>, String> {
-    match side {
+/// Returns `None` if the operand is a path that finds nothing in the item.
+fn operand_value<'v>(item: &'v Value, operand: &'v Side) -> Result<Option<&'v Value>, String> {
+    match operand {
         Side::Constant(value) => Ok(Some(value)),
         Side::Path(steps) => Ok(find(steps, item)?.first().copied()),
     }

@@ -1,8 +1,8 @@
 //! `kubectl`'s own JSONPath templates: `{.items[0].metadata.name}`, `{range .items[*]}…{end}`,
 //! filters, slices and quoted text.
 //!
-//! It is a dialect: a path needs no `$`, a backslash escapes a dot, missing fields print nothing,
-//! and an index out of bounds is an error.
+//! They differ from standard JSONPath: a path needs no `$`, a backslash escapes a dot, missing
+//! fields print nothing, and an index out of bounds is an error.
 
 mod eval;
 mod parse;
@@ -10,50 +10,65 @@ mod parse;
 use serde_json::Value;
 use std::cmp::Ordering;
 
-/// A whole template.
+/// A parsed template.
 #[derive(Debug)]
 pub(super) struct Template(Vec<Node>);
 
+/// One part of a template.
 #[derive(Debug)]
 enum Node {
+    /// Text that is printed as it is.
     Text(String),
+    /// `{.a.b}`: prints the values at the path.
     Path(Vec<Step>),
-    Range(Vec<Step>, Vec<Node>),
+    /// `{range .a[*]}…{end}`: renders the body for each value at the path.
+    Range { path: Vec<Step>, body: Vec<Node> },
 }
 
+/// One segment of a path.
 #[derive(Debug)]
 enum Step {
     /// `.name`.
     Field(String),
     /// `.*` and `[*]`.
     Every,
-    /// `..`: the value itself and all below it.
+    /// `..`: the value itself and all values nested in it.
     Descend,
-    /// `[n]`, `[a:b:c]`.
-    Slice { start: Option<i64>, end: Option<i64>, step: i64, single: bool },
-    /// `['a','b']`, `[0,2]`.
+    /// `[n]` and `[a:b:c]`.
+    Slice(SliceBounds),
+    /// `['a','b']` and `[0,2]`.
     Union(Vec<Vec<Step>>),
-    /// `[?(@.a=="b")]`, and `[?(@.a)]` without a right side.
+    /// `[?(@.a=="b")]`, or without a right operand `[?(@.a)]`.
     Filter { left: Side, right: Option<(Compare, Side)> },
 }
 
+/// The array items that a slice selects. A negative index counts from the end.
+#[derive(Clone, Copy, Debug)]
+enum SliceBounds {
+    /// `[n]`.
+    Index(i64),
+    /// `[start:end:step]`.
+    Range { start: Option<i64>, end: Option<i64>, step: i64 },
+}
+
+/// An operand in a filter.
 #[derive(Debug)]
 enum Side {
     Path(Vec<Step>),
     Constant(Value),
 }
 
-/// Whether an operator holds for values in this order.
+/// A comparison operator, as a test on the ordering of its two operands.
 type Compare = fn(Ordering) -> bool;
 
 impl Template {
-    /// Reads a template as `-o jsonpath=` takes it: text with paths in braces.
+    /// Parses the value of `-o jsonpath=`: text with paths in braces.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         parse::template(text).map(Self)
     }
 
-    /// Reads a single path, with or without braces and first dot, as `wait --for=jsonpath=` takes
-    /// it.
+    /// Parses a single path whose braces and leading dot are optional, as in
+    /// `wait --for=jsonpath=`.
     pub(super) fn parse_relaxed(text: &str) -> Result<Self, String> {
         let inner =
             text.strip_prefix('{').and_then(|inner| inner.strip_suffix('}')).unwrap_or(text);
@@ -61,25 +76,27 @@ impl Template {
         Self::parse(&format!("{{{dot}{inner}}}"))
     }
 
-    /// The text that the template makes of an object.
+    /// Returns the text that the template prints for an object.
     pub(super) fn render(&self, object: &Value) -> Result<String, String> {
         let mut text = String::new();
         eval::render(&self.0, object, &mut text)?;
         Ok(text)
     }
 
-    /// The values that the template's paths find.
+    /// Returns the values at the template's paths. Text and ranges are ignored.
     pub(super) fn find<'v>(&self, object: &'v Value) -> Result<Vec<&'v Value>, String> {
-        let paths = self.0.iter().filter_map(|node| match node {
-            Node::Path(steps) => Some(eval::find(steps, object)),
-            Node::Text(_) | Node::Range(..) => None,
-        });
-        Ok(paths.collect::<Result<Vec<_>, _>>()?.concat())
+        let mut values = Vec::new();
+        for node in &self.0 {
+            if let Node::Path(steps) = node {
+                values.extend(eval::find(steps, object)?);
+            }
+        }
+        Ok(values)
     }
 }
 
-/// A value as a template prints it: bare text and numbers, everything else as JSON with sorted
-/// keys.
+/// Formats a value as a template prints it: null as nothing, a string without quotes, and
+/// everything else as JSON with sorted keys.
 pub(super) fn printed(value: &Value) -> String {
     match value {
         Value::Null => String::new(),

@@ -1,175 +1,211 @@
-//! Reads a template.
+//! Parses the text of a JSONPath template. As in `kubectl`'s error messages, an "action" is the
+//! part between a pair of braces.
 
-use super::{Compare, Node, Side, Step};
+use super::{Compare, Node, Side, SliceBounds, Step};
 use serde_json::Value;
-use std::cmp::Ordering;
+use std::{cmp::Ordering, mem};
 
-fn wrong<T>(words: impl Into<String>) -> Result<T, String> {
-    Err(words.into())
+const QUOTES: [char; 2] = ['"', '\''];
+
+/// Besides whitespace, these characters end the name of a field.
+const FIELD_TERMINATORS: [char; 14] =
+    ['.', ',', '[', ']', '$', '@', '{', '}', '(', ')', '=', '!', '<', '>'];
+
+/// The operators of a filter. `<=` and `>=` must come before their prefixes `<` and `>`.
+const OPERATORS: [(&str, Compare); 6] = [
+    ("==", Ordering::is_eq),
+    ("!=", Ordering::is_ne),
+    ("<=", Ordering::is_le),
+    (">=", Ordering::is_ge),
+    ("<", Ordering::is_lt),
+    (">", Ordering::is_gt),
+];
+
+fn syntax_error<T>(message: impl Into<String>) -> Result<T, String> {
+    Err(message.into())
 }
 
+/// A `{range …}` whose `{end}` has not been read yet.
+struct OpenRange {
+    path: Vec<Step>,
+    /// The nodes before the range, in the list that the range will become part of.
+    outer_nodes: Vec<Node>,
+}
+
+/// Parses a whole template.
 pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
+    // The nodes of the innermost open range, or of the template itself if no range is open.
+    let mut nodes = Vec::new();
+    let mut open_ranges: Vec<OpenRange> = Vec::new();
+
     let mut rest = text;
-    // The last list is the one being filled; each below it waits for `{end}` of its range.
-    let mut open: Vec<(Option<Vec<Step>>, Vec<Node>)> = vec![(None, Vec::new())];
-    while !rest.is_empty() {
-        let (plain, action) =
-            rest.split_once('{').map_or((rest, None), |(plain, action)| (plain, Some(action)));
-        if !plain.is_empty() {
-            push(&mut open, Node::Text(plain.to_owned()));
+    while let Some((literal, after_brace)) = rest.split_once('{') {
+        if !literal.is_empty() {
+            nodes.push(Node::Text(literal.to_owned()));
         }
-        let Some(action) = action else { break };
-        let close = end(action, '}')?;
-        let inside = action[..close].trim();
-        rest = &action[close + 1..];
-        if inside == "end" {
-            match open.pop() {
-                Some((Some(steps), body)) => push(&mut open, Node::Range(steps, body)),
-                _ => return wrong("not in range, nothing to end"),
-            }
-        } else if let Some(path) = inside.strip_prefix("range ") {
-            open.push((Some(whole_path(path.trim())?), Vec::new()));
-        } else if inside.starts_with(['"', '\'']) {
-            push(&mut open, Node::Text(unquote(inside)?));
+        let close = find_closing(after_brace, '}')?;
+        let action = after_brace[..close].trim();
+        rest = &after_brace[close + 1..];
+
+        if action == "end" {
+            let Some(range) = open_ranges.pop() else {
+                return syntax_error("not in range, nothing to end");
+            };
+            let body = mem::replace(&mut nodes, range.outer_nodes);
+            nodes.push(Node::Range { path: range.path, body });
+        } else if let Some(path) = action.strip_prefix("range ") {
+            let path = parse_whole_path(path.trim())?;
+            open_ranges.push(OpenRange { path, outer_nodes: mem::take(&mut nodes) });
+        } else if action.starts_with(QUOTES) {
+            nodes.push(Node::Text(unquote(action)?));
         } else {
-            push(&mut open, Node::Path(whole_path(inside)?));
+            nodes.push(Node::Path(parse_whole_path(action)?));
         }
     }
-    match (open.pop(), open.is_empty()) {
-        (Some((None, nodes)), true) => Ok(nodes),
-        _ => wrong("unclosed range: {end} is missing"),
+
+    if !open_ranges.is_empty() {
+        return syntax_error("unclosed range: {end} is missing");
     }
+    if !rest.is_empty() {
+        nodes.push(Node::Text(rest.to_owned()));
+    }
+    Ok(nodes)
 }
 
-fn push(open: &mut [(Option<Vec<Step>>, Vec<Node>)], node: Node) {
-    if let Some((_, nodes)) = open.last_mut() {
-        nodes.push(node);
-    }
-}
-
-/// Which letters are quoted, as a text is read from left to right.
+/// Tracks quotes and backslashes while a text is read from left to right.
 #[derive(Default)]
-struct Quotes {
-    open: Option<char>,
-    escaped: bool,
+struct QuoteTracker {
+    open_quote: Option<char>,
+    is_after_backslash: bool,
 }
 
-impl Quotes {
-    /// Takes the next letter; whether it stands for itself, outside of quotes and behind no
-    /// backslash.
-    fn is_bare(&mut self, letter: char) -> bool {
-        match (self.open, letter) {
-            _ if self.escaped => self.escaped = false,
-            (_, '\\') => self.escaped = true,
-            (Some(open), letter) if open == letter => self.open = None,
+impl QuoteTracker {
+    /// Consumes the next character. Returns whether it can be syntax: it is not quoted or escaped,
+    /// and is not itself a quote or a backslash.
+    fn consume(&mut self, letter: char) -> bool {
+        match (self.open_quote, letter) {
+            _ if self.is_after_backslash => self.is_after_backslash = false,
+            (_, '\\') => self.is_after_backslash = true,
+            (Some(quote), letter) if quote == letter => self.open_quote = None,
             (Some(_), _) => {}
-            (None, '"' | '\'') => self.open = Some(letter),
+            (None, '"' | '\'') => self.open_quote = Some(letter),
             (None, _) => return true,
         }
         false
     }
 }
 
-/// Where the brace or bracket is that closes the one before the text, quoted ones apart.
-fn end(text: &str, closing: char) -> Result<usize, String> {
-    let mut quotes = Quotes::default();
-    let mut depth = 0;
-    for (at, letter) in text.char_indices() {
+/// Returns the position of the `}` or `]` that matches an opening one just before `text`. Quoted
+/// and escaped characters are skipped.
+fn find_closing(text: &str, closing: char) -> Result<usize, String> {
+    let mut quotes = QuoteTracker::default();
+    let mut bracket_depth = 0;
+    for (position, letter) in text.char_indices() {
+        let is_syntax = quotes.consume(letter);
+        if !is_syntax {
+            continue;
+        }
+        // Only brackets nest.
+        if letter == closing && (closing == '}' || bracket_depth == 0) {
+            return Ok(position);
+        }
         match letter {
-            letter if !quotes.is_bare(letter) => {}
-            letter if letter == closing && (letter == '}' || depth == 0) => return Ok(at),
-            '[' => depth += 1,
-            ']' => depth -= 1,
+            '[' => bracket_depth += 1,
+            ']' => bracket_depth -= 1,
             _ => {}
         }
     }
-    wrong(match (closing, quotes.open, depth) {
-        ('}', Some(_), _) => "unterminated quoted string",
-        ('}', None, ..=0) => "unclosed action",
-        _ => "unterminated array",
-    })
+
+    if closing == '}' && quotes.open_quote.is_some() {
+        syntax_error("unterminated quoted string")
+    } else if closing == '}' && bracket_depth <= 0 {
+        syntax_error("unclosed action")
+    } else {
+        syntax_error("unterminated array")
+    }
 }
 
+/// Returns the content of a text that begins with a quote, with its escapes resolved.
 fn unquote(text: &str) -> Result<String, String> {
     let mut letters = text.chars();
     let quote = letters.next();
-    let mut plain = String::new();
+
+    let mut content = String::new();
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => match letters.next() {
-                Some('n') => plain.push('\n'),
-                Some('t') => plain.push('\t'),
-                Some('r') => plain.push('\r'),
-                Some(other) => plain.push(other),
+                Some('n') => content.push('\n'),
+                Some('t') => content.push('\t'),
+                Some('r') => content.push('\r'),
+                Some(other) => content.push(other),
                 None => break,
             },
             letter if Some(letter) == quote => {
-                return if letters.as_str().is_empty() {
-                    Ok(plain)
-                } else {
-                    wrong("text after a quoted string")
-                };
+                if !letters.as_str().is_empty() {
+                    return syntax_error("text after a quoted string");
+                }
+                return Ok(content);
             }
-            other => plain.push(other),
+            other => content.push(other),
         }
     }
-    wrong("unterminated quoted string")
+    syntax_error("unterminated quoted string")
 }
 
-fn whole_path(text: &str) -> Result<Vec<Step>, String> {
-    let (steps, rest) = path(text)?;
+/// Parses a text that contains a path and nothing else.
+fn parse_whole_path(text: &str) -> Result<Vec<Step>, String> {
+    let (steps, rest) = parse_path(text)?;
     match rest.trim_start().chars().next() {
         None => Ok(steps),
-        Some(letter) => wrong(format!(
+        Some(letter) => syntax_error(format!(
             "unrecognized character in action: U+{:04X} '{letter}'",
             u32::from(letter)
         )),
     }
 }
 
-/// Reads steps as far as they go, and gives what is behind them.
-fn path(text: &str) -> Result<(Vec<Step>, &str), String> {
+/// Parses the path at the start of the text. Returns it and the rest of the text.
+fn parse_path(text: &str) -> Result<(Vec<Step>, &str), String> {
     let mut steps = Vec::new();
     let mut rest = text.strip_prefix(['$', '@']).unwrap_or(text);
     loop {
-        if let Some(deep) = rest.strip_prefix("..") {
+        if let Some(after_dots) = rest.strip_prefix("..") {
             steps.push(Step::Descend);
-            let (name, after) = field(deep);
-            steps.extend(name);
-            rest = after;
-        } else if let Some(after) = rest.strip_prefix('.') {
-            let (name, after) = field(after);
-            steps.extend(name);
-            rest = after;
-        } else if let Some(inside) = rest.strip_prefix('[') {
-            let close = end(inside, ']')?;
-            steps.push(bracket(inside[..close].trim())?);
-            rest = &inside[close + 1..];
+            let (field, after_field) = parse_field(after_dots);
+            steps.extend(field);
+            rest = after_field;
+        } else if let Some(after_dot) = rest.strip_prefix('.') {
+            let (field, after_field) = parse_field(after_dot);
+            steps.extend(field);
+            rest = after_field;
+        } else if let Some(after_bracket) = rest.strip_prefix('[') {
+            let close = find_closing(after_bracket, ']')?;
+            steps.push(parse_brackets(after_bracket[..close].trim())?);
+            rest = &after_bracket[close + 1..];
         } else {
             return Ok((steps, rest));
         }
     }
 }
 
-/// A field's name up to what ends it; a backslash takes the next letter as it is.
-fn field(text: &str) -> (Option<Step>, &str) {
+/// Parses the field name at the start of the text, in which a backslash escapes the next character.
+/// Returns the step, or `None` for an empty name, and the rest of the text.
+fn parse_field(text: &str) -> (Option<Step>, &str) {
     let mut name = String::new();
-    let mut letters = text.char_indices();
     let mut end = text.len();
-    while let Some((at, letter)) = letters.next() {
-        match letter {
-            '\\' => name.extend(letters.next().map(|(_, letter)| letter)),
-            '.' | ',' | '[' | ']' | '$' | '@' | '{' | '}' | '(' | ')' | '=' | '!' | '<' | '>' => {
-                end = at;
-                break;
-            }
-            letter if letter.is_whitespace() => {
-                end = at;
-                break;
-            }
-            letter => name.push(letter),
+    let mut letters = text.char_indices();
+    while let Some((position, letter)) = letters.next() {
+        if letter.is_whitespace() || FIELD_TERMINATORS.contains(&letter) {
+            end = position;
+            break;
+        }
+        if letter != '\\' {
+            name.push(letter);
+        } else if let Some((_, escaped)) = letters.next() {
+            name.push(escaped);
         }
     }
+
     let step = match name.as_str() {
         "" => None,
         "*" => Some(Step::Every),
@@ -178,102 +214,113 @@ fn field(text: &str) -> (Option<Step>, &str) {
     (step, &text[end..])
 }
 
-fn bracket(inside: &str) -> Result<Step, String> {
-    if inside == "*" {
+/// Parses the text between `[` and `]`: a wildcard, a filter, a slice or a union.
+fn parse_brackets(content: &str) -> Result<Step, String> {
+    if content == "*" {
         return Ok(Step::Every);
     }
-    if let Some(condition) =
-        inside.strip_prefix("?(").and_then(|condition| condition.strip_suffix(')'))
-    {
-        return filter(condition);
+    if let Some(condition) = content.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
+        return parse_filter(condition);
     }
-    let is_quoted = |part: &str| part.starts_with(['"', '\'']);
-    if !inside.contains(',') && !is_quoted(inside) {
-        return slice(inside);
+    if !content.contains(',') && !content.starts_with(QUOTES) {
+        return parse_slice(content).map(Step::Slice);
     }
-    // `'a.b'` is the path `.a.b`, and `'a\.b'` one field: so `kubectl` has it.
-    let part = |part: &str| match part.trim() {
-        quoted if is_quoted(quoted) => {
-            let name = quoted
-                .strip_prefix(['"', '\''])
-                .and_then(|name| name.strip_suffix(['"', '\'']))
-                .unwrap_or(quoted);
-            whole_path(&format!(".{name}"))
-        }
-        index => Ok(vec![bracket(index)?]),
-    };
-    inside.split(',').map(part).collect::<Result<_, _>>().map(Step::Union)
+
+    let members = content.split(',').map(str::trim).map(parse_union_member);
+    Ok(Step::Union(members.collect::<Result<_, _>>()?))
 }
 
-fn slice(inside: &str) -> Result<Step, String> {
-    let invalid = || format!("invalid array index {inside}");
-    let number = |text: &str| match text.trim() {
-        "" => Ok(None),
-        text => text.parse::<i64>().map(Some).map_err(|_| invalid()),
+fn parse_union_member(member: &str) -> Result<Vec<Step>, String> {
+    let Some(after_quote) = member.strip_prefix(QUOTES) else {
+        return Ok(vec![parse_brackets(member)?]);
     };
-    let parts: Vec<_> = inside.split(':').collect();
+
+    // As in `kubectl`, `'a.b'` is the path `.a.b`, and `'a\.b'` is one field.
+    let name = after_quote.strip_suffix(QUOTES).unwrap_or(member);
+    parse_whole_path(&format!(".{name}"))
+}
+
+/// Parses `n`, `start:end` or `start:end:step`.
+fn parse_slice(content: &str) -> Result<SliceBounds, String> {
+    let number = |part: &str| parse_optional_index(part, content);
+
+    let parts: Vec<_> = content.split(':').collect();
     match parts.as_slice() {
-        [index] => Ok(Step::Slice {
-            start: Some(number(index)?.ok_or_else(invalid)?),
-            end: None,
-            step: 1,
-            single: true,
-        }),
-        [start, end] => {
-            Ok(Step::Slice { start: number(start)?, end: number(end)?, step: 1, single: false })
+        [index] => {
+            let index = number(index)?.ok_or_else(|| invalid_index(content))?;
+            Ok(SliceBounds::Index(index))
         }
-        [start, end, step] => match number(step)?.unwrap_or(1) {
-            step @ 1.. => {
-                Ok(Step::Slice { start: number(start)?, end: number(end)?, step, single: false })
+        [start, end] => {
+            Ok(SliceBounds::Range { start: number(start)?, end: number(end)?, step: 1 })
+        }
+        [start, end, step] => {
+            let step = number(step)?.unwrap_or(1);
+            if step < 1 {
+                return syntax_error("step must be > 0");
             }
-            _ => wrong("step must be > 0"),
-        },
-        _ => Err(invalid()),
+            Ok(SliceBounds::Range { start: number(start)?, end: number(end)?, step })
+        }
+        _ => Err(invalid_index(content)),
     }
 }
 
-fn filter(condition: &str) -> Result<Step, String> {
-    let (left, rest) = side(condition.trim())?;
+/// Parses one number of `slice`. Returns `None` if the number is left out.
+fn parse_optional_index(part: &str, slice: &str) -> Result<Option<i64>, String> {
+    match part.trim() {
+        "" => Ok(None),
+        digits => digits.parse::<i64>().map(Some).map_err(|_| invalid_index(slice)),
+    }
+}
+
+fn invalid_index(slice: &str) -> String {
+    format!("invalid array index {slice}")
+}
+
+/// Parses the text between `?(` and `)`.
+fn parse_filter(condition: &str) -> Result<Step, String> {
+    let (left, rest) = parse_operand(condition.trim())?;
     let rest = rest.trim_start();
     if rest.is_empty() {
         return Ok(Step::Filter { left, right: None });
     }
-    const OPERATORS: [(&str, Compare); 6] = [
-        ("==", Ordering::is_eq),
-        ("!=", Ordering::is_ne),
-        ("<=", Ordering::is_le),
-        (">=", Ordering::is_ge),
-        ("<", Ordering::is_lt),
-        (">", Ordering::is_gt),
-    ];
-    let Some((sign, compare)) = OPERATORS.into_iter().find(|(sign, _)| rest.starts_with(sign))
-    else {
-        return wrong("unterminated filter");
+
+    let operator = OPERATORS.into_iter().find(|(sign, _)| rest.starts_with(sign));
+    let Some((sign, compare)) = operator else {
+        return syntax_error("unterminated filter");
     };
-    let (right, rest) = side(rest[sign.len()..].trim_start())?;
-    match rest.trim().is_empty() {
-        true => Ok(Step::Filter { left, right: Some((compare, right)) }),
-        false => wrong("unterminated filter"),
+
+    let (right, rest) = parse_operand(rest[sign.len()..].trim_start())?;
+    if !rest.trim().is_empty() {
+        return syntax_error("unterminated filter");
     }
+    Ok(Step::Filter { left, right: Some((compare, right)) })
 }
 
-fn side(text: &str) -> Result<(Side, &str), String> {
+/// Parses the path, quoted string, number or boolean at the start of the text. Returns it and the
+/// rest of the text.
+fn parse_operand(text: &str) -> Result<(Side, &str), String> {
     if text.starts_with(['@', '$', '.']) {
-        let (steps, rest) = path(text)?;
+        let (steps, rest) = parse_path(text)?;
         return Ok((Side::Path(steps), rest));
     }
-    if let Some(quote) = text.chars().next().filter(|letter| ['"', '\''].contains(letter)) {
-        let end =
-            text[1..].find(quote).ok_or_else(|| String::from("unterminated quoted string"))? + 2;
-        return Ok((Side::Constant(Value::String(unquote(&text[..end])?)), &text[end..]));
+
+    if let Some(quote) = text.chars().next()
+        && QUOTES.contains(&quote)
+    {
+        let Some(content_length) = text[1..].find(quote) else {
+            return syntax_error("unterminated quoted string");
+        };
+        // Include both quotes.
+        let (quoted, rest) = text.split_at(content_length + 2);
+        return Ok((Side::Constant(Value::String(unquote(quoted)?)), rest));
     }
+
     let end = text
         .find(|letter: char| letter.is_whitespace() || "=!<>".contains(letter))
         .unwrap_or(text.len());
-    match serde_json::from_str(&text[..end]) {
-        Ok(constant @ (Value::Number(_) | Value::Bool(_))) => {
-            Ok((Side::Constant(constant), &text[end..]))
-        }
-        _ => wrong(format!("unrecognized filter operand {}", &text[..end])),
+    let (literal, rest) = text.split_at(end);
+    match serde_json::from_str(literal) {
+        Ok(constant @ (Value::Number(_) | Value::Bool(_))) => Ok((Side::Constant(constant), rest)),
+        _ => syntax_error(format!("unrecognized filter operand {literal}")),
     }
 }

@@ -3,7 +3,9 @@
 use super::edit::{Program, add_options, field, put, set_variable};
 use crate::{
     manifest::{
-        ManifestSet, Object, Roles, Workload, network_policy::Direction, roles::ContainerId,
+        ManifestSet, Object, Roles, Workload,
+        network_policy::Direction,
+        roles::{ContainerId, Server},
     },
     plan::built_in::BuiltIns,
     scenario::steps::{
@@ -14,29 +16,32 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// It has the special characters of `openssl rand -base64`.
+/// The password of the derived variant. It has the special characters of `openssl rand -base64`.
 const PASSWORD: &str = "password/of+the/derived+variant=";
 /// The Secret that the document names for certificates.
 pub(in crate::scenario::steps) const TLS_SECRET: &str = "redis-tls";
+/// The name of the NetworkPolicy that the variant `restricted` adds.
 pub(in crate::scenario::steps) const DERIVED_POLICY: &str = "redis-conformance-restricted";
+const TLS_VOLUME: &str = "redis-conformance-tls";
 const TLS_FOLDER: &str = "/redis-conformance-tls";
 
-/// The containers that are configured for Redis, and the document's servers, which find it by
-/// default.
+/// Returns the containers that are configured for Redis, and the document's servers, which find
+/// Redis by default.
 fn clients(set: &ManifestSet, built_ins: BuiltIns) -> Vec<ContainerId> {
     let roles = Roles::of(set);
-    let is_known = |port| built_ins.systems().any(|system| system.client_ports.contains(&port));
-    let is_server =
-        |id: &ContainerId| ports_of(set, &id.workload).is_some_and(|(_, port)| is_known(port));
-    roles
-        .clients
-        .into_iter()
-        .map(|client| client.id)
-        .chain(roles.others.into_iter().filter(is_server))
-        .collect()
+    let configured = roles.clients.into_iter().map(|client| client.id);
+    let known_servers = roles.others.into_iter().filter(|id| is_known_server(set, id, built_ins));
+    configured.chain(known_servers).collect()
 }
 
-/// The long-running workloads of these containers, other than Redis itself.
+/// Whether the container's Service has the port of a server that a built-in document describes.
+fn is_known_server(set: &ManifestSet, id: &ContainerId, built_ins: BuiltIns) -> bool {
+    let Some((_, port)) = ports_of(set, &id.workload) else { return false };
+    built_ins.systems().any(|system| system.client_ports.contains(&port))
+}
+
+/// Returns the long-running workloads with a client of Redis, other than Redis itself. Fails if
+/// there is none.
 pub(in crate::scenario::steps) fn client_workloads<'set>(
     set: &'set ManifestSet,
     redis: &Redis,
@@ -44,124 +49,146 @@ pub(in crate::scenario::steps) fn client_workloads<'set>(
 ) -> Step<Vec<Workload<'set>>> {
     let mut clients = clients(set, built_ins);
     clients.retain(|id| id.workload != redis.workload);
-    let found: Vec<_> = set
+
+    let workloads: Vec<_> = set
         .workloads()
-        .filter(|workload| {
-            workload.lasts() && clients.iter().any(|id| id.workload == workload.object.key())
-        })
+        .filter(Workload::lasts)
+        .filter(|workload| clients.iter().any(|id| id.workload == workload.object.key()))
         .collect();
-    if found.is_empty() {
-        Err(Failure::absent("no workload connects to this Redis"))
-    } else {
-        Ok(found)
+    if workloads.is_empty() {
+        return Err(Failure::absent("no workload connects to this Redis"));
     }
+    Ok(workloads)
 }
 
+/// Gives Redis a password, unless it has one, and passes it to the clients and exporters.
 pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> Step {
     let redis = Redis::in_set(set, None)?.role;
     if redis.password.is_some_and(|password| password.value.is_some()) {
         return Ok(());
     }
-    let exporters = Roles::of(set).exporters.into_iter().map(|exporter| exporter.id);
-    for id in clients(set, built_ins).into_iter().chain(exporters).chain([redis.server.id.clone()])
-    {
-        set_variable(set, &id, "REDIS_PASSWORD", PASSWORD)?;
+
+    let mut containers = clients(set, built_ins);
+    containers.extend(Roles::of(set).exporters.into_iter().map(|exporter| exporter.id));
+    containers.push(redis.server.id.clone());
+    for id in &containers {
+        set_variable(set, id, "REDIS_PASSWORD", PASSWORD)?;
         // For probes, and for init containers that wait for Redis.
-        set_variable(set, &id, "REDISCLI_AUTH", PASSWORD)?;
+        set_variable(set, id, "REDISCLI_AUTH", PASSWORD)?;
     }
-    add_options(
-        set,
-        &redis.server.id,
-        Program::Redis,
-        &["--requirepass", PASSWORD, "--masterauth", PASSWORD],
-    )
+
+    let options = ["--requirepass", PASSWORD, "--masterauth", PASSWORD];
+    add_options(set, &redis.server.id, Program::Redis, &options)
 }
 
-/// Policies add up, so a tree that already has one for Redis is tested with its own.
+/// Adds a NetworkPolicy that admits only the clients of Redis. Policies add up, so a tree that
+/// already limits the ingress of Redis is tested with its own policy.
 pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> Step {
     let redis = Redis::in_set(set, None)?;
-    let is_for_egress = |policy: &Object| !Direction::Ingress.is_limited_by(&policy.json);
-    if !redis.role.policies.iter().filter_map(|key| set.get(key)).all(is_for_egress) {
+    let limits_ingress = |policy: &Object| Direction::Ingress.is_limited_by(&policy.json);
+    if redis.role.policies.iter().filter_map(|key| set.get(key)).any(limits_ingress) {
         return Ok(());
     }
-    let peer = |workload: &Workload<'_>| {
-        let mut peer = json!({ "podSelector": { "matchLabels": workload.labels() } });
-        if workload.object.namespace() != redis.workload.namespace {
-            peer["namespaceSelector"] = json!({ "matchLabels": { "kubernetes.io/metadata.name": workload.object.namespace() } });
-        }
-        peer
-    };
-    let peers: Vec<Value> = client_workloads(set, &redis, built_ins)?.iter().map(peer).collect();
+
+    let peers: Vec<Value> = client_workloads(set, &redis, built_ins)?
+        .iter()
+        .map(|client| policy_peer(client, &redis.workload.namespace))
+        .collect();
     let labels = field(set, &redis.role.server.id, &redis.template)?["metadata"]["labels"].clone();
     set.add(json!({
-        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
         "metadata": { "name": DERIVED_POLICY, "namespace": redis.workload.namespace },
-        "spec": { "podSelector": { "matchLabels": labels }, "policyTypes": ["Ingress"], "ingress": [{ "from": peers }] },
+        "spec": {
+            "podSelector": { "matchLabels": labels },
+            "policyTypes": ["Ingress"],
+            "ingress": [{ "from": peers }],
+        },
     }));
     Ok(())
+}
+
+/// Returns the `from` entry with which a NetworkPolicy admits the pods of a client.
+fn policy_peer(client: &Workload<'_>, policy_namespace: &str) -> Value {
+    let mut peer = json!({ "podSelector": { "matchLabels": client.labels() } });
+    let namespace = client.object.namespace();
+    if namespace != policy_namespace {
+        peer["namespaceSelector"] =
+            json!({ "matchLabels": { "kubernetes.io/metadata.name": namespace } });
+    }
+    peer
 }
 
 /// Moves Redis and Sentinel to TLS on their own ports, together with their probes, scripts and
 /// exporters.
 pub(super) fn enable_tls(set: &mut ManifestSet) -> Step {
-    let (redis, roles) = (Redis::in_set(set, None)?, Roles::of(set));
+    let redis = Redis::in_set(set, None)?;
     if redis.role.server.tls.is_some() {
         return Ok(());
     }
+    let roles = Roles::of(set);
+
+    // Redis and Sentinel may share a pod, which must be changed only once.
     let mut pods = BTreeMap::new();
     let sentinels = roles.sentinels.iter().map(|sentinel| (&sentinel.server, Program::Sentinel));
     for (server, program) in sentinels.chain([(&redis.role.server, Program::Redis)]) {
-        let options = format!(
-            "--port 0 --tls-port {} --tls-cert-file {TLS_FOLDER}/tls.crt --tls-key-file \
-             {TLS_FOLDER}/tls.key --tls-ca-cert-file {TLS_FOLDER}/ca.crt --tls-replication yes \
-             --tls-auth-clients no",
-            server.port
-        );
-        add_options(set, &server.id, program, &options.split(' ').collect::<Vec<_>>())?;
-        pods.extend(
-            set.get(&server.id.workload)
-                .and_then(Workload::of)
-                .map(|workload| (&server.id.workload, (&server.id, workload.pod_spec()))),
-        );
-    }
-    for (id, pointer) in pods.into_values() {
-        let pod = field(set, id, &pointer)?;
-        put(
-            &mut pod["volumes"],
-            json!({ "name": "redis-conformance-tls", "secret": { "secretName": TLS_SECRET } }),
-        );
-        for list in ["initContainers", "containers"] {
-            for container in pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-                put(
-                    &mut container["volumeMounts"],
-                    json!({ "name": "redis-conformance-tls", "mountPath": TLS_FOLDER }),
-                );
-                cli_over_tls(container);
-            }
+        add_tls_options(set, server, program)?;
+        if let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) {
+            pods.insert(&server.id.workload, (&server.id, workload.pod_spec()));
         }
     }
-    set.objects
-        .iter_mut()
-        .filter(|object| object.kind() == "ConfigMap")
-        .for_each(|map| cli_over_tls(&mut map.json));
-    for exporter in roles.exporters.iter().filter(|exporter| exporter.id.workload == redis.workload)
-    {
-        let address = format!("rediss://localhost:{}", redis.role.server.port);
-        set_variable(set, &exporter.id, "REDIS_ADDR", &address)?;
-        set_variable(
-            set,
-            &exporter.id,
-            "REDIS_EXPORTER_TLS_CA_CERT_FILE",
-            &format!("{TLS_FOLDER}/ca.crt"),
-        )?;
-        let arguments = field(set, &exporter.id, &exporter.id.pointer)?
-            .get_mut("args")
-            .and_then(Value::as_array_mut);
-        for argument in arguments
-            .into_iter()
-            .flatten()
-            .filter(|word| word.as_str().is_some_and(|word| word.contains("-redis.addr=")))
-        {
+    for (id, pod_spec) in pods.into_values() {
+        enable_tls_in_pod(field(set, id, &pod_spec)?);
+    }
+
+    for object in &mut set.objects {
+        if object.kind() == "ConfigMap" {
+            add_tls_to_redis_cli(&mut object.json);
+        }
+    }
+    for exporter in &roles.exporters {
+        if exporter.id.workload == redis.workload {
+            enable_tls_in_exporter(set, &exporter.id, redis.role.server.port)?;
+        }
+    }
+    Ok(())
+}
+
+fn add_tls_options(set: &mut ManifestSet, server: &Server, program: Program) -> Step {
+    let options = format!(
+        "--port 0 --tls-port {} --tls-cert-file {TLS_FOLDER}/tls.crt --tls-key-file \
+         {TLS_FOLDER}/tls.key --tls-ca-cert-file {TLS_FOLDER}/ca.crt --tls-replication yes \
+         --tls-auth-clients no",
+        server.port
+    );
+    let options: Vec<&str> = options.split(' ').collect();
+    add_options(set, &server.id, program, &options)
+}
+
+/// Mounts the certificates in every container of a pod spec, and makes its `redis-cli` use them.
+fn enable_tls_in_pod(pod: &mut Value) {
+    put(&mut pod["volumes"], json!({ "name": TLS_VOLUME, "secret": { "secretName": TLS_SECRET } }));
+
+    for list in ["initContainers", "containers"] {
+        let Some(Value::Array(containers)) = pod.get_mut(list) else { continue };
+        for container in containers {
+            let mount = json!({ "name": TLS_VOLUME, "mountPath": TLS_FOLDER });
+            put(&mut container["volumeMounts"], mount);
+            add_tls_to_redis_cli(container);
+        }
+    }
+}
+
+fn enable_tls_in_exporter(set: &mut ManifestSet, exporter: &ContainerId, redis_port: u16) -> Step {
+    let address = format!("rediss://localhost:{redis_port}");
+    let ca_file = format!("{TLS_FOLDER}/ca.crt");
+    set_variable(set, exporter, "REDIS_ADDR", &address)?;
+    set_variable(set, exporter, "REDIS_EXPORTER_TLS_CA_CERT_FILE", &ca_file)?;
+
+    let container = field(set, exporter, &exporter.pointer)?;
+    let Some(Value::Array(arguments)) = container.get_mut("args") else { return Ok(()) };
+    for argument in arguments {
+        if argument.as_str().is_some_and(|word| word.contains("-redis.addr=")) {
             *argument = format!("--redis.addr={address}").into();
         }
     }
@@ -169,22 +196,21 @@ pub(super) fn enable_tls(set: &mut ManifestSet) -> Step {
 }
 
 /// Adds the TLS flags to every call of `redis-cli`, in scripts and in lists of words.
-fn cli_over_tls(value: &mut Value) {
-    let flags = || format!("--tls --cacert {TLS_FOLDER}/ca.crt");
+fn add_tls_to_redis_cli(value: &mut Value) {
+    let flags = format!("--tls --cacert {TLS_FOLDER}/ca.crt");
     match value {
         Value::String(script) => {
-            *script = script.replace("redis-cli ", &format!("redis-cli {} ", flags()));
+            *script = script.replace("redis-cli ", &format!("redis-cli {flags} "));
         }
         Value::Array(words) => {
-            words.iter_mut().for_each(cli_over_tls);
-            if let Some(at) = words
-                .iter()
-                .position(|word| word.as_str().is_some_and(|word| word.ends_with("redis-cli")))
-            {
-                words.splice(at + 1..at + 1, flags().split(' ').map(Value::from));
+            words.iter_mut().for_each(add_tls_to_redis_cli);
+            let is_cli =
+                |word: &Value| word.as_str().is_some_and(|word| word.ends_with("redis-cli"));
+            if let Some(at) = words.iter().position(is_cli) {
+                words.splice(at + 1..at + 1, flags.split(' ').map(Value::from));
             }
         }
-        Value::Object(fields) => fields.values_mut().for_each(cli_over_tls),
+        Value::Object(fields) => fields.values_mut().for_each(add_tls_to_redis_cli),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }

@@ -1,20 +1,21 @@
 //! Confirms that a derived variant took effect. Until then a failure may be the fault of our
 //! change, and is no violation.
 
-use super::{APPENDFSYNC_ALWAYS, NO_PERSISTENCE, SINGLE};
+use super::{APPENDFSYNC_ALWAYS, NEED_CONFIRMATION, NO_PERSISTENCE, SINGLE};
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
     scenario::steps::{Failure, Step, World, stage::Stage},
 };
 
 impl Stage {
-    /// Records that the scenario runs a derived variant, and says what it changes.
+    /// Records that the scenario runs a derived variant, and notes what the variant changes. Does
+    /// nothing for a variant that needs no confirmation.
     pub(in crate::scenario::steps) fn runs_derived(&mut self, name: &str) {
-        let Some((_, what, _)) = super::NEED_CONFIRMATION.iter().find(|(known, ..)| *known == name)
-        else {
+        let Some(variant) = NEED_CONFIRMATION.iter().find(|variant| variant.name == name) else {
             return;
         };
-        self.note(format!("the variant {name} {what}"));
+        self.note(format!("the variant {name} {}", variant.description));
+
         let text = format!(
             "the variant {name} that was derived from the manifests may not work (add your own as \
              overlays/{name})"
@@ -25,15 +26,12 @@ impl Stage {
 }
 
 impl World {
-    /// Checks a derived variant once Redis is ready.
+    /// Checks that a derived variant took effect, once Redis is ready. If it did, later failures
+    /// count as violations.
     pub(in crate::scenario::steps) async fn confirm_variant(&mut self) -> Step {
-        match self
-            .stage
-            .assumed
-            .last(Kind::UnconfirmedVariant)
-            .map(|record| record.subject.clone())
-            .as_deref()
-        {
+        let record = self.stage.assumed.last(Kind::UnconfirmedVariant);
+        let variant = record.map(|record| record.subject.clone());
+        match variant.as_deref() {
             Some("password") => self.password_is_required().await?,
             Some("single") => self.confirm_settings(SINGLE).await?,
             Some("appendfsync-always") => self.confirm_settings(APPENDFSYNC_ALWAYS).await?,
@@ -44,6 +42,7 @@ impl World {
             }
             _ => return Ok(()),
         }
+
         self.stage.assumed.withdraw(Kind::UnconfirmedVariant);
         Ok(())
     }

@@ -9,7 +9,7 @@ use crate::{
 };
 use serde_json::Value;
 
-/// A field of the workload that has this container.
+/// Returns a field of the workload that has this container. Fails if there is no such field.
 pub(super) fn field<'set>(
     set: &'set mut ManifestSet,
     id: &ContainerId,

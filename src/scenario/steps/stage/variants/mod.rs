@@ -1,5 +1,7 @@
-//! Makes a variant that a document names out of a tree that has no such overlay: one typed change
-//! of the set.
+//! Derives a variant that a document names, if the user's tree has no overlay for it.
+//!
+//! A variant is the manifests with one change, such as a password or TLS. Each variant that can be
+//! derived has a function here that makes this change to a copy of the set.
 
 pub(in crate::scenario::steps) mod access;
 pub(in crate::scenario::steps) mod confirm;
@@ -21,49 +23,66 @@ use cucumber::given;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// What makes a variant out of a set.
-type Change = fn(&mut ManifestSet, BuiltIns) -> Step;
+/// A function that turns a set into one of its variants.
+type VariantEdit = fn(&mut ManifestSet, BuiltIns) -> Step;
 
-/// Names that can be derived, and how.
-const DERIVED: &[(&str, Change)] = &[
+/// The derivable variants that need no confirmation, by name.
+const DERIVED: &[(&str, VariantEdit)] = &[
     ("emptydir", |set, _| data_on_an_empty_dir(set)),
-    ("fast-ssd", |set, _| name_class(set, "fast-ssd")),
-    ("local-path", |set, _| name_class(set, "local-path")),
+    ("fast-ssd", |set, _| set_storage_class(set, "fast-ssd")),
+    ("local-path", |set, _| set_storage_class(set, "local-path")),
     ("dev", |_, _| Ok(())),
     ("persistence", |set, _| persist(set)),
-    ("catalog-api", |set, _| has_clients(set)),
+    ("catalog-api", |set, _| require_clients(set)),
 ];
 
-/// Variants that a start script or a probe can defeat, each with what it changes.
-const NEED_CONFIRMATION: &[(&str, &str, Change)] = &[
-    (
-        "password",
-        "sets requirepass, and REDIS_PASSWORD for the clients, unless Redis has a password",
-        access::require_password,
-    ),
-    (
-        "restricted",
-        "adds a NetworkPolicy that admits the clients, unless Redis has one",
-        access::restrict_network,
-    ),
-    (
-        "tls",
-        "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications are not \
-         changed",
-        |set, _| access::enable_tls(set),
-    ),
-    ("five", "has 5 replicas; the quorum and the disruption budget are not changed", |set, _| {
-        scale(set, 5)
-    }),
-    ("single", "has 1 replica and min-replicas-to-write 0; it cannot fail over", |set, _| {
-        scale(set, 1).and_then(|()| configure(set, SINGLE))
-    }),
-    ("no-persistence", "turns snapshots and the append-only file off", |set, _| {
-        configure(set, NO_PERSISTENCE)
-    }),
-    ("appendfsync-always", "sets appendonly yes and appendfsync always", |set, _| {
-        configure(set, APPENDFSYNC_ALWAYS)
-    }),
+/// A derivable variant whose change a start script or a probe can defeat. The module `confirm`
+/// checks that it took effect.
+struct VariantToConfirm {
+    name: &'static str,
+    /// Completes the sentence "the variant NAME …" in the report.
+    description: &'static str,
+    edit: VariantEdit,
+}
+
+const NEED_CONFIRMATION: &[VariantToConfirm] = &[
+    VariantToConfirm {
+        name: "password",
+        description: "sets requirepass, and REDIS_PASSWORD for the clients, unless Redis has a \
+                      password",
+        edit: access::require_password,
+    },
+    VariantToConfirm {
+        name: "restricted",
+        description: "adds a NetworkPolicy that admits the clients, unless Redis has one",
+        edit: access::restrict_network,
+    },
+    VariantToConfirm {
+        name: "tls",
+        description: "turns TLS on for Redis, Sentinel, redis-cli and the exporter; applications \
+                      are not changed",
+        edit: |set, _| access::enable_tls(set),
+    },
+    VariantToConfirm {
+        name: "five",
+        description: "has 5 replicas; the quorum and the disruption budget are not changed",
+        edit: |set, _| scale(set, 5),
+    },
+    VariantToConfirm {
+        name: "single",
+        description: "has 1 replica and min-replicas-to-write 0; it cannot fail over",
+        edit: |set, _| scale(set, 1).and_then(|()| configure(set, SINGLE)),
+    },
+    VariantToConfirm {
+        name: "no-persistence",
+        description: "turns snapshots and the append-only file off",
+        edit: |set, _| configure(set, NO_PERSISTENCE),
+    },
+    VariantToConfirm {
+        name: "appendfsync-always",
+        description: "sets appendonly yes and appendfsync always",
+        edit: |set, _| configure(set, APPENDFSYNC_ALWAYS),
+    },
 ];
 
 const APPENDFSYNC_ALWAYS: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfsync", "always")];
@@ -74,7 +93,10 @@ pub(in crate::scenario::steps) fn configure(
     settings: &[(&str, &str)],
 ) -> Step {
     let id = Redis::in_set(set, None)?.role.server.id;
-    edit::found(settings.is_empty() || change::configure(set, &id, settings), &id)
+    if settings.is_empty() {
+        return Ok(());
+    }
+    edit::found(change::configure(set, &id, settings), &id)
 }
 
 fn scale(set: &mut ManifestSet, replicas: u64) -> Step {
@@ -83,32 +105,34 @@ fn scale(set: &mut ManifestSet, replicas: u64) -> Step {
     Ok(())
 }
 
-/// The names of the variants that can be made from any manifests.
-pub(crate) fn derivable() -> impl Iterator<Item = &'static str> {
-    DERIVED.iter().map(|(name, _)| *name).chain(NEED_CONFIRMATION.iter().map(|(name, ..)| *name))
+/// Returns the name and the edit of every derivable variant.
+fn all_edits() -> impl Iterator<Item = (&'static str, VariantEdit)> {
+    let to_confirm = NEED_CONFIRMATION.iter().map(|variant| (variant.name, variant.edit));
+    DERIVED.iter().copied().chain(to_confirm)
 }
 
-/// The variant of the set.
+/// Returns the names of the variants that can be derived from any manifests.
+pub(crate) fn derivable() -> impl Iterator<Item = &'static str> {
+    all_edits().map(|(name, _)| name)
+}
+
+/// Derives the variant of this name from the set. Fails if it is not derivable.
 pub(crate) fn derive(name: &str, set: &ManifestSet, built_ins: BuiltIns) -> Step<ManifestSet> {
-    let mut all = DERIVED
-        .iter()
-        .copied()
-        .chain(NEED_CONFIRMATION.iter().map(|(name, _, change)| (*name, *change)));
-    let Some((_, change)) = all.find(|(known, _)| *known == name) else {
+    let Some((_, apply_edit)) = all_edits().find(|(known, _)| *known == name) else {
         return Err(Failure::absent(format!("the manifests have no overlay {name}")));
     };
     let mut derived = set.clone();
-    change(&mut derived, built_ins)?;
+    apply_edit(&mut derived, built_ins)?;
     Ok(derived)
 }
 
-/// The pod spec of Redis.
+/// Returns the pod spec of Redis.
 fn pod_spec<'set>(set: &'set mut ManifestSet, redis: &Redis) -> Step<&'set mut Value> {
     edit::field(set, &redis.role.server.id, &format!("{}/spec", redis.template))
 }
 
-/// The volume under the data becomes an emptyDir, as in the document's *before*. If there is none,
-/// one is mounted.
+/// Replaces the data volume with an emptyDir, as in the document's *before* example. If there is no
+/// data volume, mounts an emptyDir.
 fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
     if change::data_on_empty_dir(set, &redis.role) {
@@ -118,28 +142,28 @@ fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
     }
 }
 
-fn name_class(set: &mut ManifestSet, class: &str) -> Step {
+/// Sets the storage class of the claim that holds the data. If Redis uses no claim, sets that of
+/// the first claim in its namespace.
+fn set_storage_class(set: &mut ManifestSet, class: &str) -> Step {
     let redis = Redis::in_set(set, None)?;
     let claim = set
         .objects
         .iter_mut()
-        .filter(|object| {
-            object.kind() == "PersistentVolumeClaim"
-                && object.namespace() == redis.workload.namespace
-        })
-        .find(|object| redis.claim().is_none_or(|name| object.name() == name))
-        .ok_or_else(|| {
-            Failure::violated_at(
-                redis.role.data.place.clone(),
-                "the set has no claim whose class could be named",
-            )
-        })?;
+        .filter(|object| object.kind() == "PersistentVolumeClaim")
+        .filter(|claim| claim.namespace() == redis.workload.namespace)
+        .find(|claim| redis.claim().is_none_or(|name| claim.name() == name));
+    let Some(claim) = claim else {
+        return Err(Failure::violated_at(
+            redis.role.data.place.clone(),
+            "the set has no claim whose class could be named",
+        ));
+    };
     claim.json["spec"]["storageClassName"] = json!(class);
     Ok(())
 }
 
-/// The document's one change, with what it needs to work: a group that may write, and never two
-/// Redis on one claim.
+/// Turns persistence on as the document says, and adds what that needs to work: an `fsGroup` that
+/// may write, and a strategy that never runs two Redis on one claim.
 fn persist(set: &mut ManifestSet) -> Step {
     persist_literally(set)?;
     let redis = Redis::in_set(set, None)?;
@@ -151,8 +175,9 @@ fn persist(set: &mut ManifestSet) -> Step {
     Ok(())
 }
 
-/// A tree without an overlay for them may have clients of its own.
-fn has_clients(set: &mut ManifestSet) -> Step {
+/// Changes nothing, and fails unless the set has a long-running client. A tree without an overlay
+/// for clients may have its own.
+fn require_clients(set: &mut ManifestSet) -> Step {
     if Roles::of(set).clients.iter().any(|client| !client.ends) {
         return Ok(());
     }
@@ -161,7 +186,9 @@ fn has_clients(set: &mut ManifestSet) -> Step {
 
 /// Mounts a volume at the data directory of Redis, in place of what is mounted there.
 fn mount(set: &mut ManifestSet, redis: &Redis, volume: Value) -> Step {
-    let (id, directory) = (&redis.role.server.id, redis.role.data.dir.as_str());
+    let id = &redis.role.server.id;
+    let directory = redis.role.data.dir.as_str();
+
     let mounts = &mut edit::field(set, id, &id.pointer)?["volumeMounts"];
     if let Some(mounts) = mounts.as_array_mut() {
         mounts.retain(|mount| json::text(mount, "/mountPath").trim_end_matches('/') != directory);
@@ -171,19 +198,23 @@ fn mount(set: &mut ManifestSet, redis: &Redis, volume: Value) -> Step {
     Ok(())
 }
 
-/// The document's one change and nothing else: `--appendonly yes` and a claim.
+/// Turns persistence on with only the change that the document describes:
+/// `--appendonly yes` and a claim.
 pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> Step {
     let redis = Redis::in_set(set, None)?;
-    mount(
-        set,
-        &redis,
-        json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } }),
-    )?;
+    let volume =
+        json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } });
+    mount(set, &redis, volume)?;
     configure(set, &[("appendonly", "yes")])?;
+
     set.add(json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
         "metadata": { "name": "redis-data", "namespace": redis.workload.namespace },
-        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+        "spec": {
+            "accessModes": ["ReadWriteOnce"],
+            "resources": { "requests": { "storage": "1Gi" } },
+        },
     }));
     Ok(())
 }
@@ -194,11 +225,11 @@ declare!(the_manifests_of_the_variant: OnlyReads, MayAddPods, Names(1, "variant"
 #[given(expr = "the manifests of the variant {string}")]
 async fn the_manifests_of_the_variant(world: &mut World, name: String) -> Step {
     world.stage.read_set(&name).await?;
+
     // An object may seem absent only because its chart could not be rendered.
     let subject = Arc::clone(&world.stage.case.subject);
-    let untested =
-        subject.parts.variants.get(&name).into_iter().flat_map(|variant| variant.untested());
-    for untested in untested.filter(|untested| !untested.needs_operator) {
+    let Some(variant) = subject.parts.variants.get(&name) else { return Ok(()) };
+    for untested in variant.untested().iter().filter(|untested| !untested.needs_operator) {
         world.not_asked(untested.subject.clone(), &format!("was not read: {}", untested.reason));
     }
     Ok(())

@@ -1,0 +1,588 @@
+//! Runs one block of a runbook's shell commands against the deployment of a scenario.
+//!
+//! A block may do anything, so it is treated as a fault: Redis is watched while the block runs.
+//! Afterwards the scenario learns what the calls of `kubectl` and `docker` have applied or stopped.
+//! If the block fails, this file decides whether the runbook is to blame.
+
+use super::restore;
+use crate::{
+    base::{
+        assumption::{Assumption, Effect, Kind, Topic},
+        redact::Redactor,
+        root::Under as _,
+    },
+    manifest::{Object, ObjectKey, Place, Roles},
+    scenario::{
+        runbook::{Block, KubectlCall, Runbook, RunbookOutput},
+        steps::{
+            Failure, Step, World,
+            backup::SlowSnapshots,
+            blame,
+            faults::{self, watch},
+            redis::await_info,
+            stage::{Stage, obstacles::missing_image},
+            survival::unless_stalled,
+        },
+    },
+    survival::run::{Run, tracker},
+    targets::{Applied, Target, WithoutProgram},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The longest that one block may take. The timeouts that its own commands name stay below this.
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(300);
+/// How many characters of its last line of output the message of a failed block shows.
+const SHOWN_CHARACTERS: usize = 300;
+
+/// Runs a block, which must succeed. Where Sentinels watch the master, the block may cause a
+/// failover. Messages call the block `name`, such as "the runbook's backup".
+pub(in crate::scenario::steps) async fn run_block(
+    world: &mut World,
+    name: &str,
+    block: &Block,
+    directory: &Path,
+    variables: &[(&str, &str)],
+) -> Step {
+    let user_data = world.stage.scope_of_runbooks().set.bound_data_folders();
+    if let Some(folder) = user_data.iter().find(|folder| names_folder(&block.text, folder)) {
+        return Err(refuse_user_data(name, folder));
+    }
+    restore::record_procedure(world, &block.text);
+    let slow_snapshots = begin_fault(world, name, &block.text).await?;
+
+    let target = world.stage.target_of_runbooks().await?;
+    let block = &with_target_hosts(block, target.as_ref());
+    let runbook = Runbook::within(std::env::temp_dir(), world.stage.scope_of_runbooks())
+        .map_err(|error| Failure::broken(error.to_string()))?;
+    let environment = block_environment(world, variables);
+    let running = async {
+        let result = runbook.run(block, target, directory, &environment, BLOCK_TIMEOUT).await;
+        result.map_err(|error| Failure::broken(error.to_string()))
+    };
+
+    let was_redis_stopped = is_redis_stopped(world).await?;
+    let files_before = project_files(world);
+    let began = Instant::now();
+    let running = watch::RedisPoller::of(world).during(Box::pin(running));
+    let output = unless_known_fault_returns(world, block, Box::pin(running)).await?;
+    slow_snapshots.end(world).await?;
+
+    record_changed_files(world, name, &files_before);
+    save_transcript(world, name, block, &output);
+    let location = failure_location(world, block, &output);
+    require_fair_run(world, name, &output, &location, &user_data)?;
+    record_effects(world, &output.calls).await;
+    if !output.succeeded() {
+        let failure = explain_failure(world, name, &output, location).await?;
+        return Err(failure);
+    }
+
+    adopt_applied_folders(&mut world.stage, &output.calls, directory).await?;
+    if was_redis_stopped && !is_redis_stopped(world).await? {
+        faults::record_healing_of_redis(world, began);
+    }
+    Ok(())
+}
+
+/// Whether a script has a path in this folder of the machine. Other absolute paths, and those after
+/// `SERVICE:`, are a container's.
+fn names_folder(script: &str, folder: &Path) -> bool {
+    let script = script.replace(['"', '\''], "");
+    let commands = script.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let words = commands.flat_map(|line| line.split([' ', '\t', ';', '=', '>', '<']));
+    let mut paths = words.filter(|word| word.contains('/') && !word.contains(':')).map(Path::new);
+    paths.any(|path| may_lead_into(path, folder))
+}
+
+fn may_lead_into(path: &Path, folder: &Path) -> bool {
+    let has_folder_name = path.iter().any(|part| Some(part) == folder.file_name());
+    path.starts_with(folder) || (path.is_relative() && has_folder_name)
+}
+
+fn refuse_user_data(name: &str, folder: &Path) -> Failure {
+    let remedy = "reach the scenario's data with `docker compose cp` or `docker compose exec`";
+    Failure::broken(format!(
+        "{name} was refused: {} holds the data of your own Redis; {remedy}",
+        folder.display()
+    ))
+}
+
+/// Records that a fault begins with this script, and starts to watch Redis if it is running.
+async fn begin_fault(world: &mut World, name: &str, script: &str) -> Step<SlowSnapshots> {
+    if world.engine.run.is_none() {
+        if world.stage.applied().is_ok() {
+            faults::a_fault_begins(world, name);
+        }
+        return Ok(SlowSnapshots::default());
+    }
+
+    world.grounds.block_flushes |= has_word(script, &["flushall", "flushdb"]);
+    world.grounds.allows_loss |= may_delete_data(script);
+    await_first_sync(world).await?;
+    world.inject_with(None, async |_| Ok(())).await?;
+    let slow_snapshots = SlowSnapshots::before(world, script).await?;
+    watch::mark_operation(world);
+    watch::watch_redis(world, name);
+
+    // A block may lose data without ending a process, so the whole run is judged as after a fault.
+    let run = world.run().await?;
+    tracker::count_as_fault(&run);
+    world.record_faults(&run);
+    Ok(slow_snapshots)
+}
+
+/// Whether the script has a command that may delete data on purpose.
+fn may_delete_data(script: &str) -> bool {
+    let deletes_keys_or_files =
+        has_word(script, &["flushall", "flushdb", "del", "unlink", "rm", "mv"]);
+    let may_name_claims =
+        has_word(script, &["-k", "-f", "--kustomize", "--filename", "ns", "namespace"])
+            || ["pvc", "persistentvolume"].iter().any(|kind| script.contains(kind));
+    let deletes_claims = has_word(script, &["delete"]) && may_name_claims;
+    let deletes_volumes = has_word(script, &["down"]) && has_word(script, &["-v", "--volumes"]);
+    deletes_keys_or_files || deletes_claims || deletes_volumes
+}
+
+/// Whether the script has one of these words, in any case.
+fn has_word(script: &str, candidates: &[&str]) -> bool {
+    script
+        .split_whitespace()
+        .any(|word| candidates.iter().any(|candidate| word.eq_ignore_ascii_case(candidate)))
+}
+
+/// Waits, before the first fault, until the master is done with the snapshot for its replicas. It
+/// notices the end of that later than they do, and refuses `BGSAVE` meanwhile.
+async fn await_first_sync(world: &mut World) -> Step {
+    let run = world.steady_run().await?;
+    if run.has_faults() || run.view().replicas().next().is_none() {
+        return Ok(());
+    }
+    await_info(
+        world,
+        world.stage.default_timeout(),
+        "the snapshot for the replicas",
+        "rdb_bgsave_in_progress",
+        |saves| saves == 0,
+    )
+    .await
+}
+
+/// Returns the block with its host names as the target calls them. A namespace may have another
+/// name there, and a certificate must have the real one. The arguments of `kubectl` keep the names
+/// of the manifests.
+fn with_target_hosts(block: &Block, target: &dyn Target) -> Block {
+    let mut renamed = block.clone();
+    for namespace in namespaces_in_hosts(&block.text) {
+        // The target translates whole host names, so it is given one with a dummy first label.
+        let written_host = format!("any.{namespace}.svc");
+        let actual_host = target.host(&written_host);
+        if let Some(written_domain) = written_host.strip_prefix("any")
+            && let Some(actual_domain) = actual_host.strip_prefix("any")
+            && written_domain != actual_domain
+            && let Ok(changed) = renamed.replace(written_domain, actual_domain)
+        {
+            renamed = changed;
+        }
+    }
+    renamed
+}
+
+/// Returns the namespace of each host name in the text: `aikernel` for `redis.aikernel.svc`.
+fn namespaces_in_hosts(text: &str) -> BTreeSet<&str> {
+    let ends_label = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
+    let mut namespaces = BTreeSet::new();
+    for (end, _) in text.match_indices(".svc") {
+        let label = text[..end].rsplit(ends_label).next().unwrap_or_default();
+        if !label.is_empty() {
+            namespaces.insert(label);
+        }
+    }
+    namespaces
+}
+
+/// Returns the step's variables, and `REPOSITORY_ROOT`.
+fn block_environment(world: &World, variables: &[(&str, &str)]) -> BTreeMap<String, String> {
+    let mut environment = BTreeMap::new();
+    for &(name, value) in variables {
+        environment.insert(name.to_owned(), value.to_owned());
+    }
+    let root = world.stage.case.subject.config.root();
+    environment.insert("REPOSITORY_ROOT".to_owned(), root.display().to_string());
+    environment
+}
+
+/// Whether Redis is stopped, deleted or scaled to zero. A procedure that ends this heals a fault.
+async fn is_redis_stopped(world: &mut World) -> Step<bool> {
+    if world.engine.run.is_none() {
+        return Ok(false);
+    }
+    let run = world.run().await?;
+    let workload = run.target().get(&run.plan.redis.server.id.workload).await?;
+    Ok(run.has_stopped_pods() || workload.is_none_or(|workload| workload["spec"]["replicas"] == 0))
+}
+
+/// A file of a Compose project, as it is before a block. The run reads these files only once.
+struct ProjectFile {
+    path: PathBuf,
+    content: Option<Vec<u8>>,
+    /// The verdicts that depend on the file.
+    topic: Topic,
+}
+
+/// Reads the Compose files, their env files, and the files that a service mounts.
+fn project_files(world: &World) -> Vec<ProjectFile> {
+    let set = world.stage.scope_of_runbooks().set;
+    let services: Vec<&Object> =
+        set.objects.iter().filter(|object| object.is_of_compose()).collect();
+    if services.is_empty() {
+        return Vec::new();
+    }
+
+    let mut files_for_redis = BTreeSet::new();
+    for service in &services {
+        files_for_redis.insert(service.place.file.to_path_buf());
+        files_for_redis.insert(service.place.file.with_file_name(".env"));
+    }
+    let set_for_redis = set.relevant(&Roles::of(&set)).set;
+    for object in set_for_redis.objects.iter().chain(services) {
+        files_for_redis.extend(object.places.values().map(|place| place.file.to_path_buf()));
+    }
+    let places = set.objects.iter().flat_map(|object| object.places.values());
+    let all_files: BTreeSet<PathBuf> = places.map(|place| place.file.to_path_buf()).collect();
+
+    let trust = world.stage.trust();
+    let mut files = Vec::new();
+    for file in all_files.union(&files_for_redis).filter(|file| trust.admits_path(file)) {
+        let path = file.under(trust.root());
+        let topic = if files_for_redis.contains(file) { Topic::Any } else { Topic::Applications };
+        files.push(ProjectFile { content: read_regular_file(&path), path, topic });
+    }
+    files
+}
+
+/// Returns `None` for anything but a regular file: a path of the project may be a device.
+fn read_regular_file(path: &Path) -> Option<Vec<u8>> {
+    if path.is_file() { std::fs::read(path).ok() } else { None }
+}
+
+/// Awaits a running block. A block may apply the user's own files, and so bring back a fault that
+/// the run has repaired or left out. The block then ends with that fault as its cause.
+async fn unless_known_fault_returns<T>(
+    world: &mut World,
+    block: &Block,
+    running: impl Future<Output = Step<T>>,
+) -> Step<T> {
+    let stage = &mut world.stage;
+    let has_known_fault = !stage.case.subject.starts.repaired_faults().is_empty()
+        || !stage.left_out_exporters().is_empty();
+    // Other procedures may let Redis crash for a while.
+    let applies_files = block.text.split_whitespace().any(|word| word == "apply");
+    if !applies_files || stage.case.mutant.is_some() {
+        return running.await;
+    }
+
+    if let Ok(redis) = stage.redis()
+        && has_known_fault
+    {
+        let result = stage.while_these_start(&[redis.workload], running).await;
+        return result.map_err(|failure| {
+            let starts = &stage.case.subject.starts;
+            let faults = failure.cause().map(|crash| starts.repaired_faults_behind(crash));
+            failure.with_findings(faults.unwrap_or_default())
+        });
+    }
+
+    // A fault may also become known while the block runs.
+    let subject = Arc::clone(&stage.case.subject);
+    tokio::select! {
+        result = running => result,
+        () = subject.starts.new_repair() => Err(stage.leave_to_repaired_copy()),
+    }
+}
+
+/// Records an assumption for each file of the Compose project that the block has changed.
+fn record_changed_files(world: &mut World, name: &str, files_before: &[ProjectFile]) {
+    for file in files_before.iter().filter(|file| read_regular_file(&file.path) != file.content) {
+        let text = format!(
+            "{name} changed the files of the Compose project, which the run does not read again; \
+             apply a variant instead"
+        );
+        let assumption =
+            Assumption::new(Kind::Ignored, Effect::Decides, "a change of the Compose file", text);
+        world.stage.assumed.add(assumption.about(file.topic));
+    }
+}
+
+/// Writes the commands and their output to the scenario's evidence.
+fn save_transcript(world: &World, name: &str, block: &Block, output: &RunbookOutput) {
+    let file_name = format!("{}.txt", name.replace([' ', '\''], "-"));
+    world.stage.evidence().file(&file_name, format!("{}\n{}", block.text, output.transcript()));
+}
+
+/// Returns the line that has failed in the user's own file, or else the start of the block.
+fn failure_location(world: &World, block: &Block, output: &RunbookOutput) -> Place {
+    let location = match output.failed_line {
+        Some(line) => Place { line, column: 0, ..block.place.clone() },
+        None => block.place.clone(),
+    };
+    world.stage.original_place(location)
+}
+
+/// Fails if a limit of the test, and not the runbook, has kept the block from working. `user_data`
+/// are the folders with the data of the user's own Redis.
+fn require_fair_run(
+    world: &World,
+    name: &str,
+    output: &RunbookOutput,
+    location: &Place,
+    user_data: &[PathBuf],
+) -> Step {
+    if let Some(folder) = user_data.first()
+        && output.stderr.contains("Read-only file system")
+    {
+        return Err(refuse_user_data(name, folder));
+    }
+    if let Some(trouble) = output.trouble() {
+        let failure = Failure::broken(format!("{name} could not be tested: {trouble}"));
+        return Err(failure.standing_at([location.clone()]));
+    }
+    for call in output.calls.iter().filter(|call| call.code != Some(0)) {
+        require_named_workloads_may_start(&world.stage, &call.argv)?;
+    }
+    Ok(())
+}
+
+/// Fails if a command names a workload that the config file does not let start. The failure of that
+/// command then says nothing about the runbook.
+fn require_named_workloads_may_start(stage: &Stage, command: &[String]) -> Step {
+    let not_started = stage.not_started_by_config();
+    for (previous, word) in command.iter().zip(command.iter().skip(1)) {
+        if word == "--" {
+            break;
+        }
+        let is_namespace = previous == "-n" || previous == "--namespace";
+        if is_namespace {
+            continue;
+        }
+
+        let name = word.rsplit(['/', '=']).next().unwrap_or_default();
+        for workload in not_started.iter().filter(|workload| workload.name == name) {
+            stage.may_start(workload)?;
+        }
+    }
+    Ok(())
+}
+
+/// Records what the calls of `kubectl` and `docker` have applied, stopped, started or entered.
+async fn record_effects(world: &mut World, calls: &[KubectlCall]) {
+    for call in calls {
+        world.stage.also_applied(&call.applied);
+    }
+    if calls.iter().any(|call| !call.lifecycle.stopped.is_empty()) {
+        world.stage.assumed.touch(Topic::Stop);
+    }
+    if calls.iter().any(|call| enters_application(&world.stage, call)) {
+        world.stage.assumed.touch(Topic::Applications);
+    }
+
+    watch::poll_redis(world).await;
+    if let Some(run) = &world.engine.run {
+        for call in calls {
+            record_stops(run, call);
+        }
+        world.stage.assumed.extend(run.lookup_of_stopped_name());
+    }
+}
+
+/// Whether the call has run a command in a Compose service that is no Redis or Sentinel.
+fn enters_application(stage: &Stage, call: &KubectlCall) -> bool {
+    call.lifecycle.entered.iter().any(|workload| !runs_server(stage, workload))
+}
+
+fn runs_server(stage: &Stage, workload: &ObjectKey) -> bool {
+    stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.workload == *workload))
+}
+
+fn record_stops(run: &Run, call: &KubectlCall) {
+    for container in &call.lifecycle.stopped {
+        run.record_stop(container, true);
+    }
+    for container in &call.lifecycle.started {
+        run.record_stop(container, false);
+    }
+}
+
+/// Makes a folder that the block has applied the scenario's manifests, if Redis is in it. A runbook
+/// may also apply a pod of its own, which does not count.
+async fn adopt_applied_folders(stage: &mut Stage, calls: &[KubectlCall], directory: &Path) -> Step {
+    for path in calls.iter().filter_map(|call| applied_path(&call.argv)) {
+        let folder = directory.join(path);
+        if folder.is_dir()
+            && let Ok(redis) = stage.redis()
+        {
+            let set = stage.set_of(&folder).await?;
+            if set.get(&redis.workload).is_some() {
+                stage.adopt_set(set).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the path of `apply -k FOLDER` or `apply -f PATH`.
+fn applied_path(words: &[String]) -> Option<&str> {
+    let flag_position = words
+        .iter()
+        .position(|word| matches!(word.as_str(), "-k" | "--kustomize" | "-f" | "--filename"))?;
+    let is_apply = words[..flag_position].iter().any(|word| word == "apply");
+    if !is_apply {
+        return None;
+    }
+    words.get(flag_position + 1).map(String::as_str)
+}
+
+/// Returns the failure for a block that did not succeed. It is a violation, unless an image is
+/// missing or the machine has stalled.
+async fn explain_failure(
+    world: &mut World,
+    name: &str,
+    output: &RunbookOutput,
+    location: Place,
+) -> Step<Failure> {
+    let last_call = output.calls.last();
+    if let Ok(redis) = world.stage.redis()
+        && let Ok(applied) = world.stage.applied()
+        && let Some(call) = last_call
+        && let Some(left_out) = left_out_container(&call.argv, applied, &redis.workload)
+    {
+        return Ok(missing_image(left_out, &left_out.container));
+    }
+
+    let error = error_message(output, world.evidence().redactor());
+    let mut failure =
+        Failure::violated(format!("{name} fails at {location} ({}): {error}", output.ended))
+            .titled(&format!("{name} fails ({})", output.ended))
+            .standing_at([location]);
+    if let Some(reason) = blame::known_reason(&error) {
+        failure = failure.titled(&format!("{name} fails: {reason}"));
+    }
+
+    let Some(run) = world.engine.run.clone() else {
+        return Ok(failure);
+    };
+    let data_directory = run.plan.redis.data.dir.as_str();
+    if last_call.is_some_and(|call| !call.stderr.contains(data_directory)) {
+        world.stage.assumed.touch(Topic::MissingFile);
+    }
+    run.poll().await?;
+    Ok(if run.saw_tilt() { unless_stalled(&run, failure) } else { failure })
+}
+
+/// Returns the container that a command names and that was not started. In the pod of Redis a
+/// container is named directly (`-c exporter`), elsewhere by its workload (`deployment/shop`,
+/// `app=shop`).
+fn left_out_container<'a>(
+    command: &[String],
+    applied: &'a Applied,
+    redis: &ObjectKey,
+) -> Option<&'a WithoutProgram> {
+    let names: Vec<&str> =
+        command.iter().filter_map(|word| word.rsplit(['/', '=']).next()).collect();
+    applied.without_program.iter().find(|left_out| {
+        let is_beside_redis = left_out.owner == *redis;
+        let name = if is_beside_redis { &left_out.container } else { &left_out.owner.name };
+        names.contains(&name.as_str())
+    })
+}
+
+/// Returns the part of a failed block's output that most likely explains the failure.
+fn error_message(output: &RunbookOutput, redactor: &Redactor) -> String {
+    let stderr = output.stderr.trim();
+    // redis-cli and many scripts print their errors on standard output.
+    if stderr.is_empty() {
+        return describe_last_output(&output.stdout, redactor);
+    }
+
+    // The output of earlier commands would hide the error of the last call.
+    let last_call_stderr = output.calls.last().map_or("", |call| call.stderr.trim());
+    if !last_call_stderr.is_empty() && stderr.ends_with(last_call_stderr) {
+        last_call_stderr.to_owned()
+    } else {
+        stderr.to_owned()
+    }
+}
+
+/// Quotes the start of the last line of output. Secrets are redacted first, because the cut could
+/// split one.
+fn describe_last_output(output: &str, redactor: &Redactor) -> String {
+    redactor.learn_from_output(output.as_bytes());
+    let output = redactor.text(output);
+    let Some(line) = output.lines().rfind(|line| !line.trim().is_empty()) else {
+        return "it printed nothing".to_owned();
+    };
+    let shown: String = line.chars().take(SHOWN_CHARACTERS).collect();
+    format!("its last output: {shown}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_namespaces_of_hosts_are_found() {
+        let text = "N='DNS:*.redis-headless.ai-kernel.svc.cluster.local,DNS:redis.ai-kernel.svc,\
+                    DNS:localhost'\nkubectl apply -f a.svc.yaml -n mcp\nx.b.svc";
+        assert_eq!(
+            namespaces_in_hosts(text).into_iter().collect::<Vec<_>>(),
+            ["a", "ai-kernel", "b"]
+        );
+    }
+
+    #[rstest::rstest]
+    #[case::beside_redis("exec redis-0 -c exporter -- true", Some("exporter"))]
+    #[case::redis_itself("exec redis-0 -c redis -- true", None)]
+    #[case::the_workload_of_redis("rollout status statefulset/redis", None)]
+    #[case::another_workload("wait pod -l app=shop --for=condition=Ready", Some("web"))]
+    fn a_command_may_speak_of_a_container_that_was_not_started(
+        #[case] command: &str,
+        #[case] expected: Option<&str>,
+    ) {
+        let key = |kind: &str, name: &str| ObjectKey {
+            kind: kind.into(),
+            namespace: "n".into(),
+            name: name.into(),
+        };
+        let without = |owner, container: &str| WithoutProgram {
+            owner,
+            container: container.into(),
+            image: "any:1".into(),
+            reason: None,
+        };
+        let redis = key("StatefulSet", "redis");
+        let without_program =
+            vec![without(redis.clone(), "exporter"), without(key("Deployment", "shop"), "web")];
+        let applied = Applied { without_program, ..Applied::default() };
+        let command: Vec<String> = command.split(' ').map(ToOwned::to_owned).collect();
+        assert_eq!(
+            left_out_container(&command, &applied, &redis)
+                .map(|without| without.container.as_str()),
+            expected
+        );
+    }
+
+    #[test]
+    fn what_is_applied_is_known() {
+        let words = |line: &str| line.split(' ').map(ToOwned::to_owned).collect::<Vec<_>>();
+        assert_eq!(
+            applied_path(&words("apply -k k8s/aikernel/overlays/tls")),
+            Some("k8s/aikernel/overlays/tls")
+        );
+        assert_eq!(applied_path(&words("apply -f a.yaml")), Some("a.yaml"));
+        assert_eq!(applied_path(&words("delete -k k8s/aikernel")), None);
+    }
+}

@@ -1,0 +1,291 @@
+//! Steps that state the values of metrics, and steps that check which alerts fire on those values.
+//!
+//! The metrics come from steps such as `the metric "jobs_waiting" is 600`, and not from a running
+//! exporter. `promtool` evaluates the alert rules on them in simulated time.
+
+use crate::{
+    plan::spec::{Property, declare},
+    scenario::{
+        monitoring::{
+            Blame, Course, Expected, Inputs, Rule, Sample, Selector, Value, at_latest, why_silent,
+        },
+        steps::{
+            Failure, Step, World,
+            alert_messages::{listed, nearest, needs},
+            alert_simulation::{
+                combine_blames, has_fired, has_metric, prometheus_rules, run_promtool,
+            },
+            words,
+        },
+    },
+};
+use cucumber::{gherkin::StepType, given, then, when};
+use std::{collections::BTreeSet, time::Duration};
+
+/// The longest time that is simulated: eight days.
+const MAX_SIMULATED_TIME: Duration = Duration::from_secs(8 * 86_400);
+
+/// The metrics that the steps of the scenario have stated.
+#[derive(Default)]
+struct StatedMetrics {
+    /// `None` until a step states a metric.
+    course: Option<Course>,
+    /// A `Given` step has stated a value while no later change was known. That value is then
+    /// missing from the time before the change.
+    lacks_baseline: bool,
+}
+
+/// Adds a value for a series, such as `jobs{queue='mail'}`, to the stated metrics.
+async fn state_metric(world: &mut World, series: &str, value: Value) -> Step {
+    let Some(sample) = Sample::named(&words::unescaped(series)) else {
+        let example = "such as \"jobs_waiting\" or \"jobs_waiting{queue='mail'}\"";
+        return Err(Failure::broken(format!(
+            "{series} is no series; write a name and its labels, {example}"
+        )));
+    };
+    if !matches!(value, Value::Is(number) | Value::Grows(number) if number.is_finite()) {
+        return Err(Failure::broken(format!("the value of {series} is no finite number")));
+    }
+    if world.stage.set().is_err() {
+        world.stage.read_set(".").await?;
+    }
+
+    // A `Given` value is a baseline if another step changes a metric. Otherwise the `Given` values
+    // themselves are the change, from which the time counts.
+    let steps = &world.stage.case.scenario.steps;
+    let is_given = steps.role(world.step) == StepType::Given;
+    let scenario_has_change = steps
+        .with_roles()
+        .any(|(step, role)| role != StepType::Given && Property::StatesMetric.is_of(step));
+    let is_baseline = is_given && scenario_has_change;
+
+    let stated = world.state.get_mut::<StatedMetrics>();
+    if !is_given && stated.lacks_baseline {
+        return Err(Failure::unforeseen("the Given that states a metric"));
+    }
+    if is_given && !scenario_has_change {
+        stated.lacks_baseline = true;
+    }
+    stated.course.get_or_insert_with(Course::stated).state(sample, value, is_baseline);
+    Ok(())
+}
+
+/// Returns the stated metrics and the rules to evaluate on them. If `alert_name` is given, the
+/// rules must have that alert.
+fn stated_metrics_and_rules(world: &World, alert_name: Option<&str>) -> Step<(Course, Vec<Rule>)> {
+    let Some(course) = world.state.get::<StatedMetrics>().course.clone() else {
+        return Err(Failure::broken(
+            "no earlier step states a metric; add: When the metric \"NAME\" is 600",
+        ));
+    };
+    let mut rules = prometheus_rules(&world.stage)?;
+    if let Some(name) = alert_name {
+        require_alert(&rules, name)?;
+    }
+
+    // A stated series replaces the rule that records it.
+    rules.retain(|rule| rule.is_alert || !has_metric(&course, &rule.name));
+    Ok((course, rules))
+}
+
+/// Fails unless the rules have an alert of this name.
+fn require_alert(rules: &[Rule], name: &str) -> Step {
+    let alert_names: BTreeSet<&str> =
+        rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()).collect();
+    if alert_names.contains(name) {
+        return Ok(());
+    }
+
+    let message = format!("there is no alert {name}; there are: {}", nearest(name, alert_names));
+    Err(Failure::violated_at(rules[0].place.clone(), message)
+        .titled(&format!("there is no alert {name}"))
+        .fixed_by(format!("Add the alert {name}, or correct its name.")))
+}
+
+/// Fails if the named alert fires on the stated metrics within `time`. Without a name, no alert may
+/// fire. Without a time, the check lasts an hour beyond the longest `for`.
+async fn check_silence(world: &mut World, name: Option<&str>, time: Option<Duration>) -> Step {
+    let (course, rules) = stated_metrics_and_rules(world, name)?;
+    let mut alerts = Inputs::all(&rules, &course);
+    require_each_metric_is_read(&alerts, &course)?;
+
+    if let Some(name) = name {
+        alerts.retain(|inputs| inputs.alert.name == name);
+    }
+    alerts.retain(|inputs| course.series().any(|series| inputs.reads(series)));
+
+    let time = time.unwrap_or_else(|| longest_for(&alerts).saturating_add(Course::REST));
+    let firing = firing_alerts(&rules, &alerts, &course, time).await?;
+    if let Some(alert) = firing.first() {
+        return Err(Blame::of_firing(alert, None).into());
+    }
+    report_untested_alerts(world, name, &alerts)
+}
+
+/// Skips the check if no alert reads one of the stated metrics.
+fn require_each_metric_is_read(alerts: &[Inputs<'_>], course: &Course) -> Step {
+    let unread = course.series().find(|series| !alerts.iter().any(|alert| alert.reads(series)));
+    let Some(unread) = unread else { return Ok(()) };
+
+    let read = listed(alerts.iter().flat_map(Inputs::selectors).map(Selector::name));
+    Err(Failure::skipped(format!(
+        "no alert reads {}, so their silence proves nothing; they read: {read}",
+        unread.name()
+    )))
+}
+
+/// Returns the longest `for` of the alerts, or zero if none has one.
+fn longest_for(alerts: &[Inputs<'_>]) -> Duration {
+    alerts
+        .iter()
+        .filter_map(|inputs| inputs.alert.pending())
+        .map(|(_, time)| time)
+        .max()
+        .unwrap_or_default()
+}
+
+/// Reports each silent alert that also reads a metric without a stated value, because its silence
+/// proves nothing. Skips the check if no other alert is left.
+fn report_untested_alerts(world: &mut World, name: Option<&str>, alerts: &[Inputs<'_>]) -> Step {
+    if alerts.is_empty() {
+        return Err(Failure::skipped(format!(
+            "{} reads none of the stated metrics, so its silence proves nothing",
+            name.unwrap_or_default()
+        )));
+    }
+
+    let mut untested = Vec::new();
+    for inputs in alerts {
+        if let Some(selector) = inputs.missed.first() {
+            untested.push((&inputs.alert.name, needs(selector)));
+        }
+    }
+    if untested.len() == alerts.len() {
+        let (alert, reason) = &untested[0];
+        return Err(Failure::skipped(format!("{alert} {reason}")));
+    }
+
+    for (alert, reason) in untested {
+        world.not_asked(format!("alert {alert}"), &reason);
+    }
+    Ok(())
+}
+
+/// Returns the alerts that fire within `time` of the change, and only because of the stated
+/// metrics.
+async fn firing_alerts<'r>(
+    rules: &[Rule],
+    alerts: &[Inputs<'r>],
+    course: &Course,
+    time: Duration,
+) -> Step<Vec<&'r Rule>> {
+    if time > MAX_SIMULATED_TIME {
+        return Err(Failure::skipped(
+            "an alert waits for more than a week, which is not simulated",
+        ));
+    }
+
+    let mut candidates: Vec<&Rule> = alerts
+        .iter()
+        .filter(|inputs| inputs.fires_only_by_them())
+        .map(|inputs| inputs.alert)
+        .collect();
+    let recording_rules = rules.iter().filter(|rule| !rule.is_alert);
+    let tested_rules: Vec<Rule> =
+        recording_rules.chain(candidates.iter().copied()).cloned().collect();
+
+    let course = course.clone().lasting(time);
+    let expected = Expected::Silence(Course::CHANGE + time);
+    let Some(fired) = run_promtool(&tested_rules, &course, expected).await? else {
+        return Ok(Vec::new());
+    };
+
+    candidates.retain(|alert| has_fired(alert, &fired));
+    if candidates.is_empty() {
+        return Err(Failure::broken(format!("promtool cannot evaluate the rules: {fired}")));
+    }
+    Ok(candidates)
+}
+
+declare!(the_metric_is: StatesMetric);
+/// States a metric for the steps about alerts, such as `jobs{queue='mail'}`. A `When` step changes
+/// it ten minutes after the `Given` steps.
+#[given(expr = "the metric {string} is {float}")]
+#[when(expr = "the metric {string} is {float}")]
+async fn the_metric_is(world: &mut World, series: String, value: f64) -> Step {
+    state_metric(world, &series, Value::Is(value)).await
+}
+
+declare!(the_metric_rises: StatesMetric);
+/// The same for a counter, which rises evenly: `by 30 every 1 minute`.
+#[given(expr = "the metric {string} rises by {float} every {duration}")]
+#[when(expr = "the metric {string} rises by {float} every {duration}")]
+async fn the_metric_rises(
+    world: &mut World,
+    series: String,
+    amount: f64,
+    time: words::Duration,
+) -> Step {
+    if amount.is_sign_negative() {
+        return Err(Failure::broken(format!("a counter cannot rise by {amount}")));
+    }
+    state_metric(world, &series, Value::Grows(amount / time.0.as_secs_f64())).await
+}
+
+declare!(the_alert_fires: ReadsMonitoring);
+/// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is
+/// simulated, and counts from their change.
+#[then(expr = "the alert {string} fires within {duration}")]
+async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> Step {
+    let (course, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
+    rules.retain(|rule| !rule.is_alert || rule.name == name);
+    let delayed_rules = at_latest(&rules);
+    let alerts = Inputs::all(&delayed_rules, &course);
+    let reads_a_change =
+        alerts.iter().any(|inputs| course.with_new_value().any(|series| inputs.reads(series)));
+
+    let firing = firing_alerts(&rules, &alerts, &course, limit.0).await?;
+    if !firing.is_empty() {
+        if reads_a_change {
+            return Ok(());
+        }
+        return Err(Failure::broken(format!(
+            "{name} fires, but no metric that it reads has changed, so its delay is unknown; \
+             state the value with When"
+        )));
+    }
+
+    // The alert is silent. Give the most specific reason that is known.
+    if let Some(selector) = alerts.iter().find_map(|inputs| inputs.unstated(&course)) {
+        return Err(Failure::skipped(format!("{name} {}", needs(selector))));
+    }
+    if reads_a_change {
+        let blames = why_silent(&rules, &course, "the stated values", limit.0);
+        if let Some(failure) = combine_blames(blames) {
+            return Err(failure);
+        }
+    }
+
+    let read = listed(alerts.iter().flat_map(Inputs::selectors).map(Selector::name));
+    let stated = listed(course.series().map(Sample::name));
+    let message = format!("{name} does not fire: it reads {read}, and the steps state {stated}");
+    Err(Failure::violated(message)
+        .titled(&format!("the alert {name} does not fire"))
+        .pointing_to(alerts.first().map(|inputs| inputs.alert.place.clone())))
+}
+
+declare!(the_alert_does_not_fire: ReadsMonitoring);
+/// The alert must stay silent for this long on the stated metrics. It is not tested unless each
+/// metric that it reads has a value.
+#[then(expr = "the alert {string} does not fire within {duration}")]
+async fn the_alert_does_not_fire(world: &mut World, name: String, time: words::Duration) -> Step {
+    check_silence(world, Some(&name), Some(time.0)).await
+}
+
+declare!(no_alert_fires_on_stated_metrics: ReadsMonitoring);
+/// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric
+/// that no alert reads tests nothing.
+#[then("no alert fires")]
+async fn no_alert_fires_on_stated_metrics(world: &mut World) -> Step {
+    check_silence(world, None, None).await
+}
