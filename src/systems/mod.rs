@@ -7,6 +7,6 @@ pub(crate) mod mcp;
 
 use crate::plan::built_in::BuiltIns;
 
-/// In the order of reports and of the tour.
+/// The built-in systems, in the order in which reports and the tour show them.
 pub(crate) const BUILT_INS: BuiltIns =
     BuiltIns(&[mcp::SYSTEM, agentsmith::SYSTEM, aikernel::SYSTEM]);

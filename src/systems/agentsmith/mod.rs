@@ -19,7 +19,7 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
     ..BuiltIn::new("agentsmith", "BUS-")
 };
 
-/// It runs jobs over Redis streams.
+/// The example server that runs jobs over Redis streams.
 pub(crate) const DISPATCHER: ExampleServer = ExampleServer {
     name: "dispatcher",
     program: "dispatcher",

@@ -1,52 +1,53 @@
-//! Mutants of `agentsmith/message-bus`.
+//! The mutants for the guarantees of `agentsmith/message-bus`.
+//!
+//! A mutant is a deliberate mistake that must make one guarantee fail. Its `killer` names the step
+//! that must fail and a part of the expected message. A function that changes the manifests returns
+//! `false` if it finds nothing to change.
 
-use crate::plan::mutants::{
-    Change, Killer, Mutant,
-    change::{object, option, redis_workload, remove_in_redis, set, set_in_redis, with, without},
+use crate::{
+    manifest::ManifestSet,
+    plan::mutants::{
+        Change, Killer, Mutant,
+        change::{
+            object, option, redis_workload, remove_in_redis, set, set_in_redis, with, without,
+        },
+    },
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
-/// A dispatcher that keeps its first connection to Redis; a restart and a cut link each show it in
-/// their own way.
-const NEVER_RECONNECTS: Change = Change::Objects(|all| {
-    set(object(all, "ConfigMap", "agentsmith-config"), "/data/RECONNECT", json!("false"))
-});
+/// A dispatcher that never replaces its first connection to Redis. A restart of Redis and a network
+/// partition each reveal this in a different step.
+const NEVER_RECONNECTS: Change =
+    Change::Objects(|manifests| configure_dispatcher(manifests, "/data/RECONNECT", "false"));
 
 /// A dispatcher that reconnects and stays ready, but no longer waits for jobs.
-const LISTENS_ONCE: Change = Change::Objects(|all| {
-    set(object(all, "ConfigMap", "agentsmith-config"), "/data/LISTEN_AGAIN", json!("false"))
-});
+const LISTENS_ONCE: Change =
+    Change::Objects(|manifests| configure_dispatcher(manifests, "/data/LISTEN_AGAIN", "false"));
 
-/// All of them.
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "store-of-half-the-size",
         guarantee: "BUS-1",
         what: "--maxmemory 128mb",
-        change: Change::Objects(|all| option(all, "--maxmemory", &["--maxmemory", "128mb"])),
+        change: Change::Objects(|manifests| {
+            option(manifests, "--maxmemory", &["--maxmemory", "128mb"])
+        }),
         killer: Killer { step: "the setting \"maxmemory\"", message: "134217728" },
     },
     Mutant {
         name: "two-replicas",
         guarantee: "BUS-1",
         what: "replicas: 2",
-        change: Change::Objects(|all| set(redis_workload(all), "/spec/replicas", json!(2))),
+        change: Change::Objects(|manifests| {
+            set(redis_workload(manifests), "/spec/replicas", json!(2))
+        }),
         killer: Killer { step: "Redis has 1 replica", message: "it has 2 replicas" },
     },
     Mutant {
         name: "replicas-by-load",
         guarantee: "BUS-1",
         what: "an autoscaler among the objects",
-        change: Change::Objects(|all| {
-            with(
-                all,
-                json!({
-                    "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
-                    "metadata": { "name": "redis", "namespace": "agentsmith" },
-                    "spec": { "scaleTargetRef": { "apiVersion": "apps/v1", "kind": "Deployment", "name": "redis" }, "maxReplicas": 3 },
-                }),
-            )
-        }),
+        change: Change::Objects(add_autoscaler),
         killer: Killer {
             step: "Redis has 1 replica",
             message: "changes the number of its replicas",
@@ -56,12 +57,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "directory-of-the-node",
         guarantee: "BUS-2",
         what: "the data directory is a hostPath",
-        change: Change::Objects(|all| {
-            let mounts = json!([{ "name": "data", "mountPath": "/data" }]);
-            let volumes = json!([{ "name": "data", "hostPath": { "path": "/var/lib/redis" } }]);
-            set_in_redis(all, "/volumeMounts", mounts)
-                && set(redis_workload(all), "/spec/template/spec/volumes", volumes)
-        }),
+        change: Change::Objects(mount_host_path),
         killer: Killer {
             step: "no object is a PersistentVolume or a claim",
             message: "the node's directory",
@@ -71,15 +67,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "claim-added",
         guarantee: "BUS-2",
         what: "a claim among the objects",
-        change: Change::Objects(|all| {
-            with(
-                all,
-                json!({
-                    "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": "redis-data", "namespace": "agentsmith" },
-                    "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
-                }),
-            )
-        }),
+        change: Change::Objects(add_unused_claim),
         killer: Killer {
             step: "no object is a PersistentVolume or a claim",
             message: "redis-data",
@@ -89,7 +77,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "snapshots-by-default",
         guarantee: "BUS-3",
         what: "--save \"\" is dropped",
-        change: Change::Objects(|all| option(all, "--save", &[])),
+        change: Change::Objects(|manifests| option(manifests, "--save", &[])),
         killer: Killer { step: "the data directory is empty", message: "dump.rdb" },
     },
     Mutant {
@@ -134,8 +122,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "limit-of-256mi",
         guarantee: "BUS-6",
         what: "the memory limit is 256Mi",
-        change: Change::Objects(|all| {
-            set_in_redis(all, "/resources/limits/memory", json!("256Mi"))
+        change: Change::Objects(|manifests| {
+            set_in_redis(manifests, "/resources/limits/memory", json!("256Mi"))
         }),
         killer: Killer { step: "Redis is limited to", message: "256Mi" },
     },
@@ -143,8 +131,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "store-as-large-as-its-limit",
         guarantee: "BUS-6",
         what: "the memory limit is 256Mi, and the store is filled",
-        change: Change::Objects(|all| {
-            set_in_redis(all, "/resources/limits/memory", json!("256Mi"))
+        change: Change::Objects(|manifests| {
+            set_in_redis(manifests, "/resources/limits/memory", json!("256Mi"))
         }),
         killer: Killer { step: "Redis was not OOM-killed", message: "OOMKilled" },
     },
@@ -152,7 +140,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "no-liveness-probe",
         guarantee: "BUS-7",
         what: "the liveness probe is removed",
-        change: Change::Objects(|all| remove_in_redis(all, "/livenessProbe")),
+        change: Change::Objects(|manifests| remove_in_redis(manifests, "/livenessProbe")),
         killer: Killer {
             step: "the container is restarted within",
             message: "there is no liveness probe",
@@ -162,45 +150,31 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "liveness-always-holds",
         guarantee: "BUS-7",
         what: "liveness is redis-cli ping || true",
-        change: Change::Objects(|all| {
-            set_in_redis(
-                all,
-                "/livenessProbe/exec/command",
-                json!(["sh", "-c", "redis-cli ping || true"]),
-            )
-        }),
+        change: Change::Objects(ignore_liveness_failures),
         killer: Killer { step: "the liveness probe runs", message: "|| true" },
     },
     Mutant {
         name: "readiness-by-tcp",
         guarantee: "BUS-7",
         what: "readiness asks whether the port is open",
-        change: Change::Objects(|all| {
-            let mut probe = match redis_workload(all)
-                .and_then(|redis| redis.pointer("/spec/template/spec/containers/0/readinessProbe"))
-            {
-                Some(serde_json::Value::Object(probe)) => probe.clone(),
-                _ => return false,
-            };
-            probe.shift_remove("exec");
-            probe.insert("tcpSocket".into(), json!({ "port": 6379 }));
-            set_in_redis(all, "/readinessProbe", probe.into())
-        }),
+        change: Change::Objects(probe_readiness_by_tcp),
         killer: Killer { step: "the pod leaves the Service", message: "still" },
     },
     Mutant {
         name: "another-user",
         guarantee: "BUS-8",
         what: "runAsUser: 1000",
-        change: Change::Objects(|all| set_in_redis(all, "/securityContext/runAsUser", json!(1000))),
+        change: Change::Objects(|manifests| {
+            set_in_redis(manifests, "/securityContext/runAsUser", json!(1000))
+        }),
         killer: Killer { step: "runs as user 999", message: "1000" },
     },
     Mutant {
         name: "privileges-may-grow",
         guarantee: "BUS-8",
         what: "allowPrivilegeEscalation: true",
-        change: Change::Objects(|all| {
-            set_in_redis(all, "/securityContext/allowPrivilegeEscalation", json!(true))
+        change: Change::Objects(|manifests| {
+            set_in_redis(manifests, "/securityContext/allowPrivilegeEscalation", json!(true))
         }),
         killer: Killer { step: "it cannot gain privileges", message: "NoNewPrivs" },
     },
@@ -208,8 +182,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "node-port",
         guarantee: "BUS-9",
         what: "the Service is a NodePort",
-        change: Change::Objects(|all| {
-            set(object(all, "Service", "redis"), "/spec/type", json!("NodePort"))
+        change: Change::Objects(|manifests| {
+            set(object(manifests, "Service", "redis"), "/spec/type", json!("NodePort"))
         }),
         killer: Killer { step: "no object exposes Redis", message: "NodePort" },
     },
@@ -217,15 +191,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "published-by-the-ingress",
         guarantee: "BUS-9",
         what: "ingress-nginx publishes port 6379 by its ConfigMap",
-        change: Change::Objects(|all| {
-            with(
-                all,
-                json!({
-                    "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "tcp-services", "namespace": "ingress-nginx" },
-                    "data": { "6379": "agentsmith/redis:6379" },
-                }),
-            )
-        }),
+        change: Change::Objects(expose_through_ingress_nginx),
         killer: Killer {
             step: "no object exposes Redis",
             message: "ingress-nginx/tcp-services leads to Service",
@@ -235,8 +201,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "service-renamed",
         guarantee: "BUS-10",
         what: "the Service is called redis-bus",
-        change: Change::Objects(|all| {
-            set(object(all, "Service", "redis"), "/metadata/name", json!("redis-bus"))
+        change: Change::Objects(|manifests| {
+            set(object(manifests, "Service", "redis"), "/metadata/name", json!("redis-bus"))
         }),
         killer: Killer {
             step: "PING from a client pod to \"redis\"",
@@ -247,8 +213,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "nothing-is-evicted",
         guarantee: "BUS-11",
         what: "--maxmemory-policy noeviction",
-        change: Change::Objects(|all| {
-            option(all, "--maxmemory-policy", &["--maxmemory-policy", "noeviction"])
+        change: Change::Objects(|manifests| {
+            option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "noeviction"])
         }),
         killer: Killer { step: "no write was refused", message: "OOM" },
     },
@@ -256,8 +222,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "any-key-is-evicted",
         guarantee: "BUS-11",
         what: "--maxmemory-policy allkeys-random",
-        change: Change::Objects(|all| {
-            option(all, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-random"])
+        change: Change::Objects(|manifests| {
+            option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-random"])
         }),
         killer: Killer { step: "of the evicted keys had been idle", message: "percent of" },
     },
@@ -265,12 +231,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "streams-live-for-ever",
         guarantee: "BUS-12",
         what: "STREAM_TTL_SECONDS is 0: EXPIRE is left out",
-        change: Change::Objects(|all| {
-            set(
-                object(all, "ConfigMap", "agentsmith-config"),
-                "/data/STREAM_TTL_SECONDS",
-                json!("0"),
-            )
+        change: Change::Objects(|manifests| {
+            configure_dispatcher(manifests, "/data/STREAM_TTL_SECONDS", "0")
         }),
         killer: Killer { step: "its stream has a time to live", message: "no time to live" },
     },
@@ -278,12 +240,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "streams-live-two-minutes",
         guarantee: "BUS-12",
         what: "STREAM_TTL_SECONDS is 120",
-        change: Change::Objects(|all| {
-            set(
-                object(all, "ConfigMap", "agentsmith-config"),
-                "/data/STREAM_TTL_SECONDS",
-                json!("120"),
-            )
+        change: Change::Objects(|manifests| {
+            configure_dispatcher(manifests, "/data/STREAM_TTL_SECONDS", "120")
         }),
         killer: Killer { step: "its stream was given at least", message: "and not after 7200 s" },
     },
@@ -291,7 +249,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "account-left-out",
         guarantee: "BUS-13",
         what: "the ServiceAccount is not among the resources",
-        change: Change::Objects(|all| without(all, "ServiceAccount", "dispatcher")),
+        change: Change::Objects(|manifests| without(manifests, "ServiceAccount", "dispatcher")),
         killer: Killer {
             step: "every pod has its ServiceAccount",
             message: "serviceaccount \"dispatcher\" not found",
@@ -301,7 +259,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "configuration-left-out",
         guarantee: "BUS-13",
         what: "the ConfigMap is not among the resources",
-        change: Change::Objects(|all| without(all, "ConfigMap", "agentsmith-config")),
+        change: Change::Objects(|manifests| without(manifests, "ConfigMap", "agentsmith-config")),
         killer: Killer {
             step: "every pod has its ServiceAccount",
             message: "configmap \"agentsmith-config\" not found",
@@ -311,7 +269,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "claim-without-append-only-file",
         guarantee: "BUS-14",
         what: "the variant's --appendonly yes is dropped",
-        change: Change::Objects(|all| option(all, "--appendonly", &[])),
+        change: Change::Objects(|manifests| option(manifests, "--appendonly", &[])),
         killer: Killer {
             step: "no acknowledged writes are lost",
             message: "first: lost in database",
@@ -321,10 +279,76 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "second-bus-behind-the-service",
         guarantee: "BUS-15",
         what: "replicas: 2",
-        change: Change::Objects(|all| set(redis_workload(all), "/spec/replicas", json!(2))),
+        change: Change::Objects(|manifests| {
+            set(redis_workload(manifests), "/spec/replicas", json!(2))
+        }),
         killer: Killer {
             step: "only one Redis answered at any time",
             message: "several Redis answered",
         },
     },
 ];
+
+/// Sets a field in the ConfigMap that holds the dispatcher's environment.
+fn configure_dispatcher(manifests: &mut ManifestSet, pointer: &str, value: &str) -> bool {
+    set(object(manifests, "ConfigMap", "agentsmith-config"), pointer, json!(value))
+}
+
+fn add_autoscaler(manifests: &mut ManifestSet) -> bool {
+    let autoscaler = json!({
+        "apiVersion": "autoscaling/v2",
+        "kind": "HorizontalPodAutoscaler",
+        "metadata": { "name": "redis", "namespace": "agentsmith" },
+        "spec": {
+            "scaleTargetRef": { "apiVersion": "apps/v1", "kind": "Deployment", "name": "redis" },
+            "maxReplicas": 3,
+        },
+    });
+    with(manifests, autoscaler)
+}
+
+fn mount_host_path(manifests: &mut ManifestSet) -> bool {
+    let mounts = json!([{ "name": "data", "mountPath": "/data" }]);
+    let volumes = json!([{ "name": "data", "hostPath": { "path": "/var/lib/redis" } }]);
+    set_in_redis(manifests, "/volumeMounts", mounts)
+        && set(redis_workload(manifests), "/spec/template/spec/volumes", volumes)
+}
+
+fn add_unused_claim(manifests: &mut ManifestSet) -> bool {
+    let claim = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": { "name": "redis-data", "namespace": "agentsmith" },
+        "spec": {
+            "accessModes": ["ReadWriteOnce"],
+            "resources": { "requests": { "storage": "1Gi" } },
+        },
+    });
+    with(manifests, claim)
+}
+
+fn ignore_liveness_failures(manifests: &mut ManifestSet) -> bool {
+    let command = json!(["sh", "-c", "redis-cli ping || true"]);
+    set_in_redis(manifests, "/livenessProbe/exec/command", command)
+}
+
+/// Replaces the command of the readiness probe with a TCP check, and keeps its other fields.
+fn probe_readiness_by_tcp(manifests: &mut ManifestSet) -> bool {
+    let Some(workload) = redis_workload(manifests) else { return false };
+    let old_probe = workload.pointer("/spec/template/spec/containers/0/readinessProbe");
+    let Some(Value::Object(mut probe)) = old_probe.cloned() else { return false };
+
+    probe.shift_remove("exec");
+    probe.insert("tcpSocket".into(), json!({ "port": 6379 }));
+    set_in_redis(manifests, "/readinessProbe", probe.into())
+}
+
+fn expose_through_ingress_nginx(manifests: &mut ManifestSet) -> bool {
+    let tcp_services = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": { "name": "tcp-services", "namespace": "ingress-nginx" },
+        "data": { "6379": "agentsmith/redis:6379" },
+    });
+    with(manifests, tcp_services)
+}

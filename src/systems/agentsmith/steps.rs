@@ -1,35 +1,53 @@
-//! Steps about jobs on the bus: the dispatcher takes them, reports them, and ends their streams.
+//! Steps that submit jobs to the dispatcher and check what becomes of them.
+//!
+//! The dispatcher is the workload that accepts jobs over HTTP and keeps one Redis stream for each.
+//! The steps use the HTTP API of the example server in `dispatcher/`.
 
 use crate::{
     base::{
         assumption::{Assumption, Kind},
         wait::{Look, Until},
     },
-    manifest::{ManifestSet, ObjectKey, Place, Workload},
+    manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId},
     scenario::steps::{
         Failure, Step, World,
         stage::{example_api::ExampleApi, invented::supply, services::ports_of},
     },
-    survival::traffic::{Client, HttpRequest, Limits},
+    survival::traffic::{Client, Endpoint, HttpRequest, Limits},
 };
 use cucumber::{given, then, when};
 use serde_json::{Value, json};
 use std::{
-    ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-/// A dispatcher at rest answers at once; two busy cores and a reconnecting client may take a few
+/// An idle dispatcher answers at once. On two busy cores, or while it reconnects, it may take a few
 /// seconds.
-const ANSWER: Duration = Duration::from_secs(30);
+const DISPATCHER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Longer than a dispatcher waits for its Redis, and short enough to be offered again.
-const OFFERED: Limits = Limits { connect_ms: 5000, answer_ms: 10_000 };
-/// Steps and milliseconds of a job that is done as soon as it is taken.
-const SHORT: (u32, u64) = (4, 200);
+/// The timeouts for a job that is submitted during or after a fault. They are longer than the
+/// dispatcher's own timeout for Redis, and short enough to leave time for a retry.
+const SUBMIT_LIMITS: Limits = Limits { connect_ms: 5000, answer_ms: 10_000 };
 
-/// The document gives the dispatcher no API, so another one than ours violates nothing.
+/// Finishes almost as soon as it starts.
+const SHORT_JOB: JobSize = JobSize { steps: 4, duration_ms: 200 };
+/// Runs long enough for a step to see its stream on a busy machine. Otherwise a stream that never
+/// existed would pass as deleted.
+const MEDIUM_JOB: JobSize = JobSize { steps: 10, duration_ms: 5_000 };
+/// Outlasts every scenario, and adds an entry to its stream twice a second.
+const LONG_JOB: JobSize = JobSize { steps: 1200, duration_ms: 600_000 };
+
+/// The most seconds that may pass between the first entry of a stream and a check of its TTL.
+const MAX_STREAM_AGE_SECONDS: i64 = 60;
+
+/// The reply to `TTL` and `PTTL` for a key that does not exist.
+const TTL_NO_KEY: i64 = -2;
+/// The reply to `TTL` and `PTTL` for a key that never expires.
+const TTL_NO_EXPIRY: i64 = -1;
+
+/// The system's document defines no API for the dispatcher, so a dispatcher with another API than
+/// this one violates no guarantee.
 const API: ExampleApi = ExampleApi {
     system: "agentsmith",
     guarantees: &["BUS-5", "BUS-12"],
@@ -38,36 +56,155 @@ const API: ExampleApi = ExampleApi {
     probes: &["/healthz", "/readyz", "/jobs"],
 };
 
-/// A job that an earlier step submitted.
+/// The amount of work in a job. Each step adds one entry to the job's stream.
+#[derive(Clone, Copy)]
+struct JobSize {
+    steps: u32,
+    duration_ms: u64,
+}
+
+/// A job that the dispatcher has accepted.
 #[derive(Clone, Debug, serde::Deserialize)]
-struct Job {
+struct SubmittedJob {
     id: String,
+    /// The Redis key of the job's stream.
     stream: String,
 }
 
-/// The workload that takes jobs.
+/// The workload that accepts jobs, and a client for its HTTP API.
 struct Dispatcher {
     workload: ObjectKey,
-    /// The URL of its jobs.
+    /// The URL of `/jobs`.
     url: String,
     client: Arc<Client>,
 }
 
-/// Finds the client of Redis that a Service leads to.
-async fn dispatcher(world: &mut World) -> Step<Dispatcher> {
-    let (set, redis) = (world.stage.set()?, world.stage.redis()?);
+impl Dispatcher {
+    /// Submits a job. The inner error says why the dispatcher did not accept it.
+    async fn submit(&self, size: JobSize, limits: Limits) -> Step<Result<SubmittedJob, String>> {
+        let request_body = json!({ "steps": size.steps, "duration_ms": size.duration_ms });
+        let request = HttpRequest {
+            method: "POST".into(),
+            url: self.url.clone(),
+            body: request_body.to_string().into_bytes(),
+            limits,
+            ..HttpRequest::default()
+        };
+        let answer = match self.client.http(&request).await? {
+            Ok(answer) => answer,
+            Err(reason) => return Ok(Err(format!("the dispatcher does not take a job: {reason}"))),
+        };
+
+        let body = String::from_utf8_lossy(&answer.body);
+        match answer.status {
+            200..300 => match serde_json::from_str(&body) {
+                Ok(job) => Ok(Ok(job)),
+                Err(error) => {
+                    Err(Failure::broken(format!("the dispatcher answers {body}: {error}")))
+                }
+            },
+            status @ (400..=405 | 415 | 422) => {
+                Err(API.missing(&format!("POST /jobs has status {status}")))
+            }
+            status => Ok(Err(format!("the dispatcher refuses a job with {status}: {body}"))),
+        }
+    }
+
+    /// Returns the state of a job, or `unknown` and a reason if the dispatcher reports none.
+    async fn state(&self, job: &SubmittedJob) -> Step<String> {
+        let request = HttpRequest {
+            method: "GET".into(),
+            url: format!("{}/{}", self.url, job.id),
+            ..HttpRequest::default()
+        };
+        let answer = match self.client.http(&request).await? {
+            Ok(answer) => answer,
+            Err(reason) => return Ok(format!("unknown: the dispatcher does not answer: {reason}")),
+        };
+
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or(Value::Null);
+        match body["state"].as_str() {
+            Some(state) => Ok(state.to_owned()),
+            None => Ok(format!("unknown: the dispatcher answers {}: {body}", answer.status)),
+        }
+    }
+
+    async fn wait_for_state(&self, job: &SubmittedJob, expected: &str) -> Step {
+        let condition = format!("job {} to be {expected}", job.id);
+        Until::within(DISPATCHER_TIMEOUT).met(condition, || self.poll_state(job, expected)).await
+    }
+
+    async fn poll_state(&self, job: &SubmittedJob, expected: &str) -> Step<Look<()>> {
+        let state = self.state(job).await?;
+        if state == expected {
+            Ok(Look::Ready(()))
+        } else {
+            Ok(Look::NotYet(format!("the job is {state}")))
+        }
+    }
+
+    /// Checks once whether `GET /jobs` succeeds.
+    async fn poll_api(&self) -> Step<Look<()>> {
+        let request =
+            HttpRequest { method: "GET".into(), url: self.url.clone(), ..HttpRequest::default() };
+        match self.client.http(&request).await? {
+            Ok(answer) if answer.status == 200 => Ok(Look::Ready(())),
+            Ok(answer) if answer.status < 500 => {
+                Err(API.missing(&format!("GET /jobs has status {}", answer.status)))
+            }
+            Ok(answer) => Ok(Look::NotYet(format!("status {}", answer.status))),
+            Err(reason) => Ok(Look::NotYet(reason)),
+        }
+    }
+
+    /// Checks once whether the job's stream exists. Fails if the job is done without it.
+    async fn poll_stream(&self, endpoint: &Endpoint, job: &SubmittedJob) -> Step<Look<()>> {
+        let answer = self.client.command(endpoint, &["EXISTS", &job.stream]).await?;
+        let state = self.state(job).await?;
+
+        if answer.number() == Some(1) {
+            return Ok(Look::Ready(()));
+        }
+        if state == "done" {
+            return Err(Failure::violated(format!(
+                "the job is done and Redis never had a stream {}",
+                job.stream
+            )));
+        }
+        Ok(Look::NotYet(format!("the job is {state}, EXISTS answers {answer}")))
+    }
+
+    /// Submits a short job once. A refusal is not a failure, so that the caller can retry.
+    async fn try_short_job(&self) -> Step<Look<SubmittedJob>> {
+        match self.submit(SHORT_JOB, SUBMIT_LIMITS).await? {
+            Ok(job) => Ok(Look::Ready(job)),
+            Err(reason) => Ok(Look::NotYet(reason)),
+        }
+    }
+}
+
+/// Finds the dispatcher: a long-running client of Redis that is behind a Service. A workload with
+/// `dispatcher` in its name is preferred.
+async fn find_dispatcher(world: &mut World) -> Step<Dispatcher> {
+    let set = world.stage.set()?;
+    let redis = world.stage.redis()?;
     let roles = world.stage.roles()?;
-    let clients = || {
-        roles.clients.iter().filter(|client| {
-            !client.ends && client.id.workload.namespace == redis.workload.namespace
-        })
-    };
-    let reachable =
-        clients().filter_map(|client| Some((client, ports_of(set.as_ref(), &client.id.workload)?)));
-    let found = reachable.min_by_key(|(client, _)| !client.id.workload.name.contains("dispatcher"));
-    let Some((client, (service, port))) = found else {
-        return Err(match stray_address(set.as_ref()) {
-            Some(place) if clients().next().is_none() => Failure::violated_at(
+    let containers: Vec<&ContainerId> = roles
+        .clients
+        .iter()
+        .filter(|client| !client.ends && client.id.workload.namespace == redis.workload.namespace)
+        .map(|client| &client.id)
+        .collect();
+
+    let behind_service = containers
+        .iter()
+        .filter_map(|&container| Some((container, ports_of(&set, &container.workload)?)));
+    // `false` sorts first, so a matching name wins.
+    let preferred =
+        behind_service.min_by_key(|(container, _)| !container.workload.name.contains("dispatcher"));
+    let Some((container, (service, port))) = preferred else {
+        return Err(match place_of_any_redis_url(&set) {
+            Some(place) if containers.is_empty() => Failure::violated_at(
                 place,
                 "the address of Redis that a workload is given leads to no Redis of its namespace",
             ),
@@ -76,232 +213,158 @@ async fn dispatcher(world: &mut World) -> Step<Dispatcher> {
             ),
         });
     };
-    let workload = client.id.workload.clone();
-    API.require(&mut world.stage, &client.id)?;
+
+    API.require(&mut world.stage, container)?;
     Ok(Dispatcher {
-        workload,
+        workload: container.workload.clone(),
         url: format!("http://{}.{}:{port}/jobs", service.name, service.namespace),
         client: world.client().await?,
     })
 }
 
-/// Where an address of some Redis stands that a workload is given; asked only where none of them
-/// leads to this one.
-fn stray_address(set: &ManifestSet) -> Option<Place> {
-    let containers = set.workloads().flat_map(|workload| workload.containers().collect::<Vec<_>>());
-    let mut variables = containers.flat_map(|container| set.environment(&container));
-    let is_address = |value: &str| {
-        ["redis://", "rediss://"].iter().any(|scheme| value.trim().starts_with(scheme))
-    };
-    variables
-        .find(|variable| variable.value.as_deref().is_some_and(is_address))
+/// Returns the location of the first environment variable that holds a Redis URL. If the Redis
+/// under test has no clients, that URL leads somewhere else.
+fn place_of_any_redis_url(set: &ManifestSet) -> Option<Place> {
+    set.workloads()
+        .flat_map(|workload| workload.containers())
+        .flat_map(|container| set.environment(&container))
+        .find(|variable| variable.value.as_deref().is_some_and(is_redis_url))
         .map(|variable| variable.place)
 }
 
-/// Waits until the workload that takes jobs and stores them in this Redis is ready and answers HTTP
-/// requests.
-#[given("the dispatcher is ready")]
-async fn the_dispatcher_is_ready(world: &mut World) -> Step {
-    let Dispatcher { workload, url, client } = dispatcher(world).await?;
-    let is_example =
-        world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == workload);
-    let text = format!("our example dispatcher ran in the place of {workload}");
-    let record =
-        is_example.then(|| Assumption::hindering(Kind::StandIn, workload.to_string(), text));
-    world
-        .stage
-        .ready_pods(&workload, |_| Ok(true))
-        .await
-        .map_err(|failure| failure.held_against(record))?;
-    // Ready is not yet reachable: its Service learns of it a moment later.
-    let request = HttpRequest { method: "GET".into(), url, ..HttpRequest::default() };
-    let answer = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(
-        format!("{workload} to answer"),
-        || async {
-            Ok(match client.http(&request).await? {
-                Ok(answer) if answer.status == 200 => Look::Ready(()),
-                Ok(answer) if answer.status < 500 => {
-                    return Err(API.missing(&format!("GET /jobs has status {}", answer.status)));
-                }
-                Ok(answer) => Look::NotYet(format!("status {}", answer.status)),
-                Err(reason) => Look::NotYet(reason),
-            })
-        },
-    );
-    let answer = async {
-        answer.await.map_err(|failure| API.missing_if_violated(failure, "GET /jobs gets no answer"))
-    };
-    world.stage.while_these_start(std::slice::from_ref(&workload), answer).await
+fn is_redis_url(value: &str) -> bool {
+    ["redis://", "rediss://"].iter().any(|scheme| value.trim().starts_with(scheme))
 }
 
-impl Dispatcher {
-    /// Submits a job. The inner error says why the dispatcher did not take it.
-    async fn offer(
-        &self,
-        (steps, milliseconds): (u32, u64),
-        limits: Limits,
-    ) -> Step<Result<Job, String>> {
-        let (url, body) = (
-            self.url.clone(),
-            json!({ "steps": steps, "duration_ms": milliseconds }).to_string().into_bytes(),
-        );
-        let answer = match self
-            .client
-            .http(&HttpRequest {
-                method: "POST".into(),
-                url,
-                body,
-                limits,
-                ..HttpRequest::default()
-            })
-            .await?
+/// Returns the location of the workload's name in the manifests.
+fn place_of_workload(world: &World, workload: &ObjectKey) -> Option<Place> {
+    let set = world.stage.set().ok()?;
+    let workload = set.get(workload).and_then(Workload::of)?;
+    Some(workload.object.place_of("/metadata/name"))
+}
+
+/// Returns the location of the variable that probably sets the TTL of a stream which has
+/// `seconds_left` to live. Falls back to the location of the workload.
+fn place_of_ttl_variable(world: &World, key: &ObjectKey, seconds_left: i64) -> Option<Place> {
+    let set = world.stage.set().ok()?;
+    let workload = set.get(key).and_then(Workload::of)?;
+
+    // Part of the configured TTL has already passed.
+    let possible_ttls = seconds_left..=seconds_left + MAX_STREAM_AGE_SECONDS;
+    for variable in workload.containers().flat_map(|container| set.environment(&container)) {
+        if let Some(value) = &variable.value
+            && let Ok(seconds) = value.parse::<i64>()
+            && possible_ttls.contains(&seconds)
         {
-            Ok(answer) => answer,
-            Err(reason) => return Ok(Err(format!("the dispatcher does not take a job: {reason}"))),
-        };
-        let body = String::from_utf8_lossy(&answer.body);
-        match answer.status {
-            200..300 => serde_json::from_str(&body).map(Ok).map_err(|error| {
-                Failure::broken(format!("the dispatcher answers {body}: {error}"))
-            }),
-            status @ (400..=405 | 415 | 422) => {
-                Err(API.missing(&format!("POST /jobs has status {status}")))
-            }
-            status => Ok(Err(format!("the dispatcher refuses a job with {status}: {body}"))),
+            return Some(variable.place);
         }
     }
+    place_of_workload(world, key)
+}
 
-    /// The state of a job, or why the dispatcher gives none.
-    async fn state(&self, job: &Job) -> Step<String> {
-        let request = HttpRequest {
-            method: "GET".into(),
-            url: format!("{}/{}", self.url, job.id),
-            ..HttpRequest::default()
-        };
-        Ok(match self.client.http(&request).await? {
-            Ok(answer) => {
-                let body: Value = serde_json::from_slice(&answer.body).unwrap_or(Value::Null);
-                body["state"].as_str().map_or_else(
-                    || format!("unknown: the dispatcher answers {}: {body}", answer.status),
-                    Into::into,
-                )
-            }
-            Err(reason) => format!("unknown: the dispatcher does not answer: {reason}"),
-        })
-    }
-
-    async fn wait_for(&self, job: &Job, wanted: &str) -> Step {
-        let poll = || async {
-            let state = self.state(job).await?;
-            Ok(if state == wanted {
-                Look::Ready(())
-            } else {
-                Look::NotYet(format!("the job is {state}"))
-            })
-        };
-        Until::within(ANSWER).met(format!("job {} to be {wanted}", job.id), poll).await
-    }
+/// Returns the job that an earlier step of the scenario submitted.
+fn submitted_job(world: &World) -> Step<SubmittedJob> {
+    let job = world.state.get::<Option<SubmittedJob>>().clone();
+    job.ok_or_else(|| Failure::broken("no job was submitted by an earlier step"))
 }
 
 fn refused_job(reason: String) -> Failure {
     Failure::violated(reason).titled("the dispatcher does not take a job")
 }
 
+/// Waits until the workload that takes jobs and stores them in this Redis is ready and answers HTTP
+/// requests.
+#[given("the dispatcher is ready")]
+async fn the_dispatcher_is_ready(world: &mut World) -> Step {
+    let dispatcher = find_dispatcher(world).await?;
+    let workload = &dispatcher.workload;
+
+    let is_example =
+        world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == *workload);
+    let assumption = if is_example {
+        let text = format!("our example dispatcher ran in the place of {workload}");
+        Some(Assumption::hindering(Kind::StandIn, workload.to_string(), text))
+    } else {
+        None
+    };
+    let ready_pods = world.stage.ready_pods(workload, |_| Ok(true)).await;
+    ready_pods.map_err(|failure| failure.held_against(assumption))?;
+
+    // A ready pod is not reachable at once: its Service learns of it a moment later.
+    let wait = wait_for_api(&dispatcher, world.stage.default_timeout());
+    world.stage.while_these_start(std::slice::from_ref(workload), wait).await
+}
+
+async fn wait_for_api(dispatcher: &Dispatcher, timeout: Duration) -> Step {
+    Until::within(timeout)
+        .met(format!("{} to answer", dispatcher.workload), || dispatcher.poll_api())
+        .await
+        .map_err(|failure| API.missing_if_violated(failure, "GET /jobs gets no answer"))
+}
+
 /// Submits a job that takes 10 minutes and waits until the dispatcher reports it as running.
 #[given("a job is in flight")]
 #[when("a job is in flight")]
 async fn a_job_is_in_flight(world: &mut World) -> Step {
-    let dispatcher = dispatcher(world).await?;
-    // Longer than any of these scenarios: it cannot end by itself. Each half second it adds an
-    // entry to its stream.
-    let job = dispatcher.offer((1200, 600_000), Limits::PATIENT).await?.map_err(refused_job)?;
-    dispatcher.wait_for(world.state.get_mut::<Option<Job>>().insert(job), "running").await
+    let dispatcher = find_dispatcher(world).await?;
+    let job = dispatcher.submit(LONG_JOB, Limits::PATIENT).await?.map_err(refused_job)?;
+
+    *world.state.get_mut::<Option<SubmittedJob>>() = Some(job.clone());
+    dispatcher.wait_for_state(&job, "running").await
 }
 
 /// Submits a job that takes 5 seconds and waits until the dispatcher reports it as done.
 #[when("a job has completed")]
 async fn a_job_has_completed(world: &mut World) -> Step {
-    let (dispatcher, endpoint) = (dispatcher(world).await?, world.endpoint(0).await?);
-    // Long enough to be seen on a busy machine: a stream that never was is gone from the beginning.
-    let job = dispatcher.offer((10, 5_000), Limits::PATIENT).await?.map_err(refused_job)?;
-    let has_stream = || async {
-        let answer = dispatcher.client.command(&endpoint, &["EXISTS", &job.stream]).await?;
-        match dispatcher.state(&job).await?.as_str() {
-            _ if answer.number() == Some(1) => Ok(Look::Ready(())),
-            "done" => Err(Failure::violated(format!(
-                "the job is done and Redis never had a stream {}",
-                job.stream
-            ))),
-            state => Ok(Look::NotYet(format!("the job is {state}, EXISTS answers {answer}"))),
-        }
-    };
-    Until::within(ANSWER).met(format!("the stream {}", job.stream), has_stream).await?;
-    dispatcher.wait_for(world.state.get_mut::<Option<Job>>().insert(job), "done").await
-}
+    let dispatcher = find_dispatcher(world).await?;
+    let endpoint = world.endpoint(0).await?;
 
-fn submitted(world: &World) -> Step<Job> {
-    world
-        .state
-        .get::<Option<Job>>()
-        .clone()
-        .ok_or_else(|| Failure::broken("no job was submitted by an earlier step"))
+    let job = dispatcher.submit(MEDIUM_JOB, Limits::PATIENT).await?.map_err(refused_job)?;
+    Until::within(DISPATCHER_TIMEOUT)
+        .met(format!("the stream {}", job.stream), || dispatcher.poll_stream(&endpoint, &job))
+        .await?;
+
+    *world.state.get_mut::<Option<SubmittedJob>>() = Some(job.clone());
+    dispatcher.wait_for_state(&job, "done").await
 }
 
 /// Asks the dispatcher for the state of the job from an earlier step. It must be `lost` within 30
 /// seconds.
 #[then("the job in flight is reported lost")]
 async fn the_job_is_reported_lost(world: &mut World) -> Step {
-    let dispatcher = dispatcher(world).await?;
-    let Err(failure) = dispatcher.wait_for(&submitted(world)?, "lost").await else { return Ok(()) };
-    // What keeps the stream is a setting of Redis; what does not notice its loss is the dispatcher.
-    let role = world.stage.redis()?.role;
-    if role.server.config.is_on("appendonly", false) || !role.server.config.saves().is_empty() {
+    let dispatcher = find_dispatcher(world).await?;
+    let job = submitted_job(world)?;
+    let Err(failure) = dispatcher.wait_for_state(&job, "lost").await else { return Ok(()) };
+
+    // With persistence, a setting of Redis has kept the stream.
+    let redis = world.stage.redis()?;
+    let config = &redis.role.server.config;
+    let has_persistence = config.is_on("appendonly", false) || !config.saves().is_empty();
+    if has_persistence {
         return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly", "save"])));
     }
-    let change = "Let the dispatcher connect to Redis again, and report a job as lost if its \
-                  stream is gone.";
-    let failure = failure.titled_if_violated(
-        "after a fault of Redis, the dispatcher does not report the job in flight as lost",
-    );
-    Err(failure.pointing_to(place_of(world, &dispatcher.workload, None)).fixed_by(change))
-}
 
-/// Where the dispatcher's variable stands that gives it one of these numbers of seconds; its
-/// workload where there is none.
-fn place_of(
-    world: &World,
-    workload: &ObjectKey,
-    seconds: Option<&RangeInclusive<i64>>,
-) -> Option<Place> {
-    let set = world.stage.set().ok()?;
-    let object = set.get(workload)?;
-    let gives = |value: &str| {
-        value.parse().is_ok_and(|given| seconds.is_some_and(|seconds| seconds.contains(&given)))
-    };
-    let variables = Workload::of(object)?
-        .containers()
-        .flat_map(|container| set.environment(&container))
-        .collect::<Vec<_>>();
-    let found = variables
-        .into_iter()
-        .find(|variable| variable.value.as_deref().is_some_and(gives))
-        .map(|variable| variable.place);
-    Some(found.unwrap_or_else(|| object.place_of("/metadata/name")))
+    // Without persistence, the stream is gone and the dispatcher has not noticed.
+    let title = "after a fault of Redis, the dispatcher does not report the job in flight as lost";
+    let fix = "Let the dispatcher connect to Redis again, and report a job as lost if its stream \
+               is gone.";
+    let place = place_of_workload(world, &dispatcher.workload);
+    Err(failure.titled_if_violated(title).pointing_to(place).fixed_by(fix))
 }
 
 /// Submits a job while Redis is unavailable. The dispatcher may refuse or delay it, but not
 /// complete it.
 #[when("a job is submitted during the outage")]
 async fn a_job_is_submitted_during_the_outage(world: &mut World) -> Step {
-    let dispatcher = dispatcher(world).await?;
-    let result = match dispatcher.offer(SHORT, OFFERED).await? {
+    let dispatcher = find_dispatcher(world).await?;
+    let outcome = match dispatcher.submit(SHORT_JOB, SUBMIT_LIMITS).await? {
         Err(reason) => reason,
         Ok(job) => match dispatcher.state(&job).await?.as_str() {
             "done" => return Err(Failure::broken("the dispatcher has done a job without Redis")),
             state => format!("the dispatcher takes a job, which is {state}"),
         },
     };
-    world.stage.note(format!("without Redis {result}"));
+    world.stage.note(format!("without Redis {outcome}"));
     Ok(())
 }
 
@@ -309,139 +372,148 @@ async fn a_job_is_submitted_during_the_outage(world: &mut World) -> Step {
 /// seconds.
 #[then("a new job completes")]
 async fn a_new_job_completes(world: &mut World) -> Step {
-    let dispatcher = dispatcher(world).await?;
-    // It refuses jobs until it has a new connection.
-    let offer = || async {
-        Ok::<_, Failure>(
-            dispatcher.offer(SHORT, OFFERED).await?.map_or_else(Look::NotYet, Look::Ready),
-        )
-    };
-    let job = Until::within(ANSWER)
+    let dispatcher = find_dispatcher(world).await?;
+
+    // The dispatcher refuses jobs until it has reconnected.
+    let job = Until::within(DISPATCHER_TIMEOUT)
         .every(Duration::from_millis(200))
-        .met("a new job to be taken", offer)
-        .await;
-    let change = "Let the dispatcher connect to Redis again after an error or a timeout.";
-    let title = "after a fault of Redis, the dispatcher takes no new job";
-    let job = job.map_err(|late| {
-        if world.fault.began().is_some() {
-            late.titled_if_violated(title).fixed_by(change)
-        } else {
-            late
-        }
-    });
-    let job =
-        job.map_err(|failure| failure.pointing_to(place_of(world, &dispatcher.workload, None)))?;
-    dispatcher.wait_for(&job, "done").await?;
-    if let Some(began) = world.fault.began() {
-        world.stage.note(format!(
-            "the first job after the fault is done {:.1} s after it",
-            began.elapsed().as_secs_f64()
-        ));
+        .met("a new job to be taken", || dispatcher.try_short_job())
+        .await
+        .map_err(|failure| explain_no_new_job(world, &dispatcher.workload, failure))?;
+    dispatcher.wait_for_state(&job, "done").await?;
+
+    if let Some(fault_began) = world.fault.began() {
+        let seconds = fault_began.elapsed().as_secs_f64();
+        world.stage.note(format!("the first job after the fault is done {seconds:.1} s after it"));
     }
     Ok(())
 }
 
-/// The seconds between the first entry of a stream and a check of its time to live, at most.
-const MAY_HAVE_PASSED: i64 = 60;
+/// Points the failure to the dispatcher. After a fault, also gives it a title and a fix.
+fn explain_no_new_job(world: &World, workload: &ObjectKey, mut failure: Failure) -> Failure {
+    if world.fault.began().is_some() {
+        failure = failure
+            .titled_if_violated("after a fault of Redis, the dispatcher takes no new job")
+            .fixed_by("Let the dispatcher connect to Redis again after an error or a timeout.");
+    }
+    failure.pointing_to(place_of_workload(world, workload))
+}
 
 /// Checks the expiry time of the job's Redis stream, and again after three more entries.
 /// Fix: Let the dispatcher call `EXPIRE` once, at the first entry, with 1 to {1} seconds.
 #[then(expr = "its stream has a time to live of at most {int} seconds, which later entries do \
                not renew")]
-async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
-    let Dispatcher { workload, client, .. } = dispatcher(world).await?;
+async fn its_stream_has_a_time_to_live(world: &mut World, max_seconds: i64) -> Step {
+    let Dispatcher { workload, client, .. } = find_dispatcher(world).await?;
     world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
-    if let Some(settings) =
-        world.stage.stand_ins_of(&workload)?.iter().find(|key| key.kind == "ConfigMap")
-    {
-        return Err(Failure::absent(supply(settings)));
+    let stand_ins = world.stage.stand_ins_of(&workload)?;
+    if let Some(config_map) = stand_ins.iter().find(|key| key.kind == "ConfigMap") {
+        return Err(Failure::absent(supply(config_map)));
     }
-    let job = submitted(world)?;
+
+    let stream = submitted_job(world)?.stream;
     let endpoint = world.endpoint(0).await?;
-    let first = world.command(&endpoint, &["PTTL", &job.stream]).await?.as_i64().unwrap_or(-2);
-    let wrong = match first {
-        -2 => Some(format!("there is no stream {}", job.stream)),
-        -1 => Some(format!("the stream {} has no time to live", job.stream)),
-        left if left > most * 1000 => {
-            Some(format!("the stream lives {left} ms more, over {most} s"))
+    let first_ttl_ms = read_ttl_ms(world, &endpoint, &stream).await?;
+    if let Some(problem) = describe_wrong_ttl(&stream, first_ttl_ms, max_seconds) {
+        let place = if first_ttl_ms > 0 {
+            place_of_ttl_variable(world, &workload, first_ttl_ms / 1000)
+        } else {
+            place_of_workload(world, &workload)
+        };
+        return Err(Failure::violated(problem).pointing_to(place));
+    }
+
+    // XADD never renews a TTL, but the dispatcher may do so when it adds an entry.
+    let wait_began = Instant::now();
+    let length = world.command(&endpoint, &["XLEN", &stream]).await?;
+    wait_for_three_entries(&client, &endpoint, &stream, length.as_i64().unwrap_or(0)).await?;
+    let waited_ms = i64::try_from(wait_began.elapsed().as_millis()).unwrap_or(i64::MAX);
+
+    // A TTL that was renewed at the last entry has only dropped by the time since that entry, which
+    // is less than half of the wait.
+    let later_ttl_ms = read_ttl_ms(world, &endpoint, &stream).await?;
+    if later_ttl_ms < 0 || first_ttl_ms - later_ttl_ms < waited_ms / 2 {
+        let message = format!(
+            "{first_ttl_ms} ms were left, and {waited_ms} ms and three entries later \
+             {later_ttl_ms} ms"
+        );
+        let title = "new entries renew the time to live of the stream";
+        return Err(Failure::violated(message).titled(title));
+    }
+
+    let ttl_seconds = first_ttl_ms / 1000;
+    world.stage.note(format!("the stream of {length} entries lives {ttl_seconds} s more at most"));
+    Ok(())
+}
+
+/// Returns the reply to `PTTL`: the milliseconds left, [`TTL_NO_KEY`] or [`TTL_NO_EXPIRY`].
+async fn read_ttl_ms(world: &mut World, endpoint: &Endpoint, stream: &str) -> Step<i64> {
+    let reply = world.command(endpoint, &["PTTL", stream]).await?;
+    Ok(reply.as_i64().unwrap_or(TTL_NO_KEY))
+}
+
+/// Returns `None` if the stream exists and expires within `max_seconds`.
+fn describe_wrong_ttl(stream: &str, ttl_ms: i64, max_seconds: i64) -> Option<String> {
+    match ttl_ms {
+        TTL_NO_KEY => Some(format!("there is no stream {stream}")),
+        TTL_NO_EXPIRY => Some(format!("the stream {stream} has no time to live")),
+        _ if ttl_ms > max_seconds * 1000 => {
+            Some(format!("the stream lives {ttl_ms} ms more, over {max_seconds} s"))
         }
         _ => None,
-    };
-    if let Some(wrong) = wrong {
-        // The number of seconds that it was given, of which some have passed.
-        let given = (first > 0).then(|| first / 1000..=first / 1000 + MAY_HAVE_PASSED);
-        return Err(Failure::violated(wrong).pointing_to(place_of(
-            world,
-            &workload,
-            given.as_ref(),
-        )));
     }
-    // XADD never renews it, but the dispatcher may. So this waits for its entries.
-    let asked = Instant::now();
-    let length = world.command(&endpoint, &["XLEN", &job.stream]).await?;
-    let before = length.as_i64().unwrap_or(0);
-    Until::within(ANSWER)
-        .met::<_, Failure, _>(
-            format!("three more entries in {} than {before}", job.stream),
-            || async {
-                let answer = client.command(&endpoint, &["XLEN", &job.stream]).await?;
-                Ok(if answer.number().is_some_and(|now| now >= before + 3) {
-                    Look::Ready(())
-                } else {
-                    Look::NotYet(answer.to_string())
-                })
-            },
-        )
-        .await?;
-    let passed = i64::try_from(asked.elapsed().as_millis()).unwrap_or(i64::MAX);
-    let later = world.command(&endpoint, &["PTTL", &job.stream]).await?.as_i64().unwrap_or(-2);
-    // Renewed at the last entry it would have lost the time since that one alone, which is less
-    // than half.
-    if later < 0 || first - later < passed / 2 {
-        return Err(Failure::violated(format!(
-            "{first} ms were left, and {passed} ms and three entries later {later} ms"
-        ))
-        .titled("new entries renew the time to live of the stream"));
-    }
-    world
-        .stage
-        .note(format!("the stream of {length} entries lives {} s more at most", first / 1000));
-    Ok(())
+}
+
+async fn wait_for_three_entries(
+    client: &Client,
+    endpoint: &Endpoint,
+    stream: &str,
+    old_length: i64,
+) -> Step {
+    let condition = format!("three more entries in {stream} than {old_length}");
+    Until::within(DISPATCHER_TIMEOUT)
+        .met::<_, Failure, _>(condition, || async {
+            let answer = client.command(endpoint, &["XLEN", stream]).await?;
+            match answer.number() {
+                Some(length) if length >= old_length + 3 => Ok(Look::Ready(())),
+                _ => Ok(Look::NotYet(answer.to_string())),
+            }
+        })
+        .await
 }
 
 /// Checks that the job's Redis stream does not expire early. Up to a minute of its time may have
 /// passed. Fix: Let the dispatcher call `EXPIRE` with {1} seconds.
 #[then(expr = "its stream was given at least {int} seconds to live")]
-async fn its_stream_lives_long_enough(world: &mut World, least: i64) -> Step {
-    let Dispatcher { workload, .. } = dispatcher(world).await?;
+async fn its_stream_lives_long_enough(world: &mut World, min_seconds: i64) -> Step {
+    let Dispatcher { workload, .. } = find_dispatcher(world).await?;
     world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
-    let job = submitted(world)?;
+    let stream = submitted_job(world)?.stream;
     let endpoint = world.endpoint(0).await?;
 
-    match world.command(&endpoint, &["TTL", &job.stream]).await?.as_i64() {
-        Some(-1) => Ok(()),
-        Some(left @ 0..) if left + MAY_HAVE_PASSED >= least => Ok(()),
-        Some(left @ 0..) => {
-            let failure = Failure::violated(format!(
-                "the stream {} expires in {left} s, and not after {least} s",
-                job.stream
-            ));
-            Err(failure.pointing_to(place_of(
-                world,
-                &workload,
-                Some(&(left..=left + MAY_HAVE_PASSED)),
-            )))
+    let seconds_left = match world.command(&endpoint, &["TTL", &stream]).await?.as_i64() {
+        Some(TTL_NO_EXPIRY) => return Ok(()),
+        Some(seconds @ 0..) => seconds,
+        _ => {
+            let failure = Failure::violated(format!("there is no stream {stream}"));
+            return Err(failure.pointing_to(place_of_workload(world, &workload)));
         }
-        _ => Err(Failure::violated(format!("there is no stream {}", job.stream))
-            .pointing_to(place_of(world, &workload, None))),
+    };
+    if seconds_left + MAX_STREAM_AGE_SECONDS >= min_seconds {
+        return Ok(());
     }
+
+    let failure = Failure::violated(format!(
+        "the stream {stream} expires in {seconds_left} s, and not after {min_seconds} s"
+    ));
+    Err(failure.pointing_to(place_of_ttl_variable(world, &workload, seconds_left)))
 }
 
 /// Redis must have no stream any more for the job that an earlier step completed.
 /// Fix: Let the dispatcher delete the stream when its job ends.
 #[then("its stream is gone")]
 async fn its_stream_is_gone(world: &mut World) -> Step {
-    let job = submitted(world)?;
+    let job = submitted_job(world)?;
     match world.in_database(0, &["EXISTS", &job.stream]).await?.as_i64() {
         Some(0) => Ok(()),
         _ => Err(Failure::violated(format!(

@@ -22,7 +22,7 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
     ..BuiltIn::new("aikernel", "HA-")
 };
 
-/// A service that uses the cache.
+/// The example server that stands in for a service which uses the cache.
 pub(crate) const CACHE_CLIENT: ExampleServer = ExampleServer {
     name: "cache-client",
     program: "cache-client",
@@ -31,6 +31,7 @@ pub(crate) const CACHE_CLIENT: ExampleServer = ExampleServer {
     serve: |_| Box::pin(cache_client::serve()),
 };
 
+/// The Prometheus metrics in which clients of the cache report their hits and misses.
 pub(crate) const METRICS: ClientMetrics = ClientMetrics {
     job: "catalog-api",
     prefix: "aikernel_",

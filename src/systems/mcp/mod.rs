@@ -41,7 +41,8 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
 /// The image of a tenant's database.
 const DATABASE_IMAGE: &str = "postgres:15-alpine";
 
-/// All MCP servers, including those made from the template. The argument says which.
+/// The example server that stands in for every MCP server, including those made from the template.
+/// Its argument, the part of the image name that `*` matches, selects which one it is.
 pub(crate) const SERVER: ExampleServer = ExampleServer {
     name: "mcp-server",
     program: "mcp-server",
@@ -50,7 +51,7 @@ pub(crate) const SERVER: ExampleServer = ExampleServer {
     serve: |arguments| Box::pin(servers::serve(arguments)),
 };
 
-/// It takes the arguments of MinIO.
+/// The example server that stands in for MinIO. It accepts the same arguments.
 pub(crate) const OBJECT_STORE: ExampleServer = ExampleServer {
     name: "object-store",
     program: "minio",

@@ -1,4 +1,6 @@
-//! The servers that share a Redis, as their manifests configure them.
+//! Finds the MCP servers in the manifests, and reads their Redis settings from their environment.
+//!
+//! The servers share one Redis, in which each has its own database number.
 
 use crate::{
     manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
@@ -9,54 +11,82 @@ use crate::{
     survival::traffic::Endpoint,
 };
 
-/// Where the document says that each server answers, and which database it uses unless it is told
-/// another.
+/// The name, the port and the default database number of each server that the system's document
+/// lists.
 pub(super) const SERVERS: [(&str, u64, u64); 3] =
     [("postgres", 8001, 0), ("minio", 8002, 1), ("pdf-generator", 8003, 2)];
+/// The ports of [`SERVERS`].
 pub(super) const PORTS: [u64; 3] = [SERVERS[0].1, SERVERS[1].1, SERVERS[2].1];
-/// Where the server answers that has no tenants.
+/// The port of the calculator, the server that has no tenants.
 pub(super) const CALCULATOR: u64 = 8000;
 
-/// A server as its manifests configure it.
+const DEFAULT_REDIS_PORT: u16 = 6379;
+
+/// A workload behind a Service, with the Redis settings that its manifests give it.
 #[derive(Clone, Debug)]
 pub(super) struct Server {
     pub(super) workload: Object,
+    /// The ports of the Services that select the workload's pods.
     pub(super) ports: Vec<u64>,
+    /// The Redis database number. `None` if it is not set and has no documented default.
     pub(super) database: Option<u64>,
-    /// Where its number is set; else where it begins.
+    /// Where the database number is set, or else where the workload is defined.
     pub(super) place: Place,
-    /// Redis as its environment has it. The host is empty if it names none.
+    /// The Redis that the environment names. The host is empty if it names none.
     pub(super) redis: Endpoint,
 }
 
+impl Server {
+    fn from_workload(set: &ManifestSet, workload: &Workload<'_>) -> Self {
+        let ports = service_ports(set, workload);
+        let (number, place) = match database(set, workload) {
+            Some((number, place)) => (Some(number), place),
+            None => (default_database(workload, &ports), workload.object.place.clone()),
+        };
+
+        Self {
+            workload: workload.object.clone(),
+            ports,
+            database: number,
+            place,
+            redis: redis_endpoint(set, workload),
+        }
+    }
+
+    /// Whether the server has the port of one of [`SERVERS`].
+    fn has_tenant_server_port(&self) -> bool {
+        self.ports.iter().any(|port| PORTS.contains(port))
+    }
+
+    fn has_documented_port(&self) -> bool {
+        self.ports.contains(&CALCULATOR) || self.has_tenant_server_port()
+    }
+
+    fn is_named_like_mcp_server(&self) -> bool {
+        let name = self.workload.name();
+        name.starts_with("mcp-") && name.ends_with("-server")
+    }
+}
+
 impl Stage {
-    /// Every workload that is reached through a Service and is not Redis itself, with its database
-    /// number.
+    /// Returns every workload that is behind a Service and is not Redis itself.
     pub(super) fn databases(&self) -> Step<Vec<Server>> {
-        Ok(servers(self.set()?.as_ref(), self.roles()?.as_ref()))
+        Ok(find_servers(self.set()?.as_ref(), self.roles()?.as_ref()))
     }
 
     /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap
-    /// that no file holds.
+    /// that is missing from the manifests.
     pub(super) fn needs_real_databases(&self) -> Step {
         let written = self.written()?;
-        for server in self
-            .databases()?
-            .iter()
-            .filter(|server| SERVERS.iter().any(|(_, port, _)| server.ports.contains(port)))
-        {
+        for server in self.databases()? {
+            if !server.has_tenant_server_port() || sets_database(&written, &server.workload) {
+                continue;
+            }
+
             let key = server.workload.key();
-            let is_written = |workload| {
-                ["REDIS_DB", "REDIS_URL"]
-                    .iter()
-                    .any(|name| variable(&written, &workload, name).is_some())
-            };
-            if !Workload::of(&server.workload).is_some_and(is_written)
-                && let Some(source) = written
-                    .missing_for([key.clone()])
-                    .iter()
-                    .find(|key| key.kind != "PersistentVolumeClaim")
-            {
+            let missing = written.missing_for([key.clone()]);
+            let source = missing.iter().find(|object| object.kind != "PersistentVolumeClaim");
+            if let Some(source) = source {
                 return Err(Failure::absent(format!(
                     "no file has the database number of {key}; {}",
                     supply(source)
@@ -67,98 +97,118 @@ impl Stage {
     }
 }
 
-fn servers(set: &ManifestSet, roles: &Roles) -> Vec<Server> {
-    let servers = set.workloads().filter(|workload| {
-        roles.redis.iter().all(|redis| redis.server.id.workload != workload.object.key())
-    });
-    let servers = servers.map(|workload| {
-        let (database, place) = database(set, &workload).unzip();
-        let place = place.unwrap_or_else(|| workload.object.place.clone());
-        let ports = ports(set, &workload);
-        // The documents give these two a default.
-        let by_default = SERVERS[..2]
-            .iter()
-            .find(|(name, port, _)| ports.contains(port) && workload.object.name().contains(name));
-        let database = database.or(by_default.map(|(.., database)| *database));
-        Server {
-            ports,
-            database,
-            place,
-            redis: redis_of(set, &workload),
-            workload: workload.object.clone(),
-        }
-    });
-    servers.filter(|server| !server.ports.is_empty()).collect()
-}
-
-/// The ports of the Services that select the workload's pods.
-fn ports(set: &ManifestSet, workload: &Workload<'_>) -> Vec<u64> {
-    services(set, workload)
-        .flat_map(|service| {
-            service.items_at("/spec/ports").filter_map(|(_, port)| port["port"].as_u64())
-        })
+/// Returns every workload that is behind a Service and is not Redis itself.
+fn find_servers(set: &ManifestSet, roles: &Roles) -> Vec<Server> {
+    set.workloads()
+        .filter(|workload| !runs_redis(roles, workload))
+        .map(|workload| Server::from_workload(set, &workload))
+        .filter(|server| !server.ports.is_empty())
         .collect()
 }
 
-/// What the environment of the workload's containers gives a name, and where.
+fn runs_redis(roles: &Roles, workload: &Workload<'_>) -> bool {
+    roles.redis.iter().any(|redis| redis.server.id.workload == workload.object.key())
+}
+
+/// Returns the ports of the Services that select the workload's pods.
+fn service_ports(set: &ManifestSet, workload: &Workload<'_>) -> Vec<u64> {
+    services(set, workload)
+        .flat_map(|service| service.items_at("/spec/ports"))
+        .filter_map(|(_, port)| port["port"].as_u64())
+        .collect()
+}
+
+/// Returns the value and location of an environment variable of the workload. Init containers are
+/// ignored. Returns `None` if the variable is not set or the manifests do not hold its value.
 pub(super) fn variable(
     set: &ManifestSet,
     workload: &Workload<'_>,
     name: &str,
 ) -> Option<(String, Place)> {
-    workload.containers().filter(|container| !container.init).find_map(|container| {
-        let variable =
-            set.environment(&container).into_iter().find(|variable| variable.name == name)?;
-        Some((variable.value?, variable.place))
-    })
-}
-
-/// The database number that the server's environment gives it, alone or at the end of an address,
-/// and where.
-pub(super) fn database(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
-    let alone = variable(set, workload, "REDIS_DB")
-        .and_then(|(number, place)| Some((number.trim().parse().ok()?, place)));
-    alone.or_else(|| {
-        let (address, place) = variable(set, workload, "REDIS_URL")?;
-        Some((address.parse::<Endpoint>().ok()?.db.into(), place))
-    })
-}
-
-/// Where the server's environment says that Redis is.
-fn redis_of(set: &ManifestSet, workload: &Workload<'_>) -> Endpoint {
-    let value = |name| {
-        variable(set, workload, name).map(|(value, _)| value).filter(|value| !value.is_empty())
-    };
-    value("REDIS_URL").and_then(|url| url.parse().ok()).unwrap_or_else(|| {
-        let port = value("REDIS_PORT").and_then(|port| port.trim().parse().ok()).unwrap_or(6379);
-        Endpoint {
-            password: value("REDIS_PASSWORD").map(Into::into),
-            ..Endpoint::new(value("REDIS_HOST").unwrap_or_default(), port)
+    for container in workload.containers().filter(|container| !container.init) {
+        let environment = set.environment(&container);
+        if let Some(entry) = environment.into_iter().find(|entry| entry.name == name)
+            && let Some(value) = entry.value
+        {
+            return Some((value, entry.place));
         }
-    })
+    }
+    None
 }
 
-/// A server has defaults for the address of Redis, so its manifests need not mention it.
+/// Whether the manifests give the workload a variable that can hold a database number.
+fn sets_database(set: &ManifestSet, object: &Object) -> bool {
+    let Some(workload) = Workload::of(object) else { return false };
+    ["REDIS_DB", "REDIS_URL"].iter().any(|name| variable(set, &workload, name).is_some())
+}
+
+/// Returns the database number in `REDIS_DB`, or else at the end of `REDIS_URL`, and its location.
+pub(super) fn database(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
+    if let Some((value, place)) = variable(set, workload, "REDIS_DB")
+        && let Ok(number) = value.trim().parse::<u64>()
+    {
+        return Some((number, place));
+    }
+
+    let (url, place) = variable(set, workload, "REDIS_URL")?;
+    let endpoint: Endpoint = url.parse().ok()?;
+    Some((u64::from(endpoint.db), place))
+}
+
+/// Returns the database number that the server uses if its environment sets none.
+fn default_database(workload: &Workload<'_>, ports: &[u64]) -> Option<u64> {
+    // The documents give only the first two servers a default.
+    for (name, port, number) in &SERVERS[..2] {
+        if ports.contains(port) && workload.object.name().contains(name) {
+            return Some(*number);
+        }
+    }
+    None
+}
+
+/// Returns the Redis that `REDIS_URL` names, or else `REDIS_HOST`, `REDIS_PORT` and
+/// `REDIS_PASSWORD`.
+fn redis_endpoint(set: &ManifestSet, workload: &Workload<'_>) -> Endpoint {
+    if let Some(url) = non_empty_value(set, workload, "REDIS_URL")
+        && let Ok(endpoint) = url.parse::<Endpoint>()
+    {
+        return endpoint;
+    }
+
+    let port = non_empty_value(set, workload, "REDIS_PORT")
+        .and_then(|port| port.trim().parse().ok())
+        .unwrap_or(DEFAULT_REDIS_PORT);
+    let password = non_empty_value(set, workload, "REDIS_PASSWORD");
+    let host = non_empty_value(set, workload, "REDIS_HOST").unwrap_or_default();
+    Endpoint { password: password.map(Into::into), ..Endpoint::new(host, port) }
+}
+
+fn non_empty_value(set: &ManifestSet, workload: &Workload<'_>, name: &str) -> Option<String> {
+    let (value, _) = variable(set, workload, name)?;
+    if value.is_empty() { None } else { Some(value) }
+}
+
+/// Returns the workloads that belong to Redis even if their manifests do not mention it. An MCP
+/// server has defaults for the address of Redis.
 pub(super) fn related(set: &ManifestSet, roles: &Roles) -> Vec<ObjectKey> {
-    servers(set, roles).iter().map(|server| server.workload.key()).collect()
+    find_servers(set, roles).iter().map(|server| server.workload.key()).collect()
 }
 
-/// Most scenarios are about Redis alone, and start no server.
+/// Returns the MCP servers, which only start when a step needs them. Most scenarios are about Redis
+/// alone.
 pub(super) fn started_on_demand(set: &ManifestSet, roles: &Roles) -> Vec<ObjectKey> {
-    let all = servers(set, roles);
-    let is_known = |port: &u64| *port == CALCULATOR || PORTS.contains(port);
-    let has_known =
-        all.iter().any(|server| server.database.is_some() && server.ports.iter().any(is_known));
-    let is_sibling = |server: &Server| {
-        has_known
-            && server.workload.name().starts_with("mcp-")
-            && server.workload.name().ends_with("-server")
-    };
-    all.iter()
-        .filter(|server| {
-            server.workload.kind() == "Deployment"
-                && (server.ports.iter().any(is_known) || is_sibling(server))
-        })
-        .map(|server| server.workload.key())
-        .collect()
+    let servers = find_servers(set, roles);
+    let has_documented_server =
+        servers.iter().any(|server| server.database.is_some() && server.has_documented_port());
+
+    let mut keys = Vec::new();
+    for server in &servers {
+        // Next to a documented server, the name is enough to recognise another MCP server.
+        let is_sibling = has_documented_server && server.is_named_like_mcp_server();
+        let is_mcp_server = server.has_documented_port() || is_sibling;
+        if is_mcp_server && server.workload.kind() == "Deployment" {
+            keys.push(server.workload.key());
+        }
+    }
+    keys
 }

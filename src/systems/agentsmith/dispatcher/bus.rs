@@ -1,4 +1,6 @@
-//! The streams of jobs in Redis, over one connection that is made again when it breaks.
+//! Stores the progress of each job in a Redis stream of its own.
+//!
+//! All commands share one connection. If it breaks, the next command connects again.
 
 use super::settings::Settings;
 use anyhow::{Context as _, anyhow, bail};
@@ -9,45 +11,46 @@ use tokio::{
     time::{error::Elapsed, timeout},
 };
 
-/// Longer than any healthy Redis needs for these commands; a frozen one must not hold the
+/// Longer than a healthy Redis needs for these commands. A frozen Redis must not block the
 /// dispatcher.
-const ANSWER: Duration = Duration::from_secs(2);
+const REDIS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Redis, as jobs see it.
+/// The message bus: the operations on the Redis streams of jobs.
 #[derive(Debug)]
 pub(crate) struct Bus {
     client: Client,
     settings: Settings,
-    connection: Mutex<State>,
+    connection: Mutex<BusConnection>,
 }
 
 #[derive(Debug)]
-enum State {
-    Never,
+enum BusConnection {
+    NeverConnected,
     Connected(MultiplexedConnection),
     Broken,
 }
 
 impl Bus {
-    /// Nothing is connected yet.
+    /// Creates a bus that connects at its first command.
     pub(crate) fn new(settings: Settings) -> anyhow::Result<Self> {
-        // Not the address itself: it may hold a password.
+        // The message leaves out the URL, which may contain a password.
         let client = Client::open(settings.redis_url.as_str())
             .context("REDIS_URL is no address of a Redis")?;
-        Ok(Self { client, settings, connection: Mutex::new(State::Never) })
+        Ok(Self { client, settings, connection: Mutex::new(BusConnection::NeverConnected) })
     }
 
-    /// The stream of a job.
+    /// Returns the Redis key of the job's stream.
     pub(crate) fn stream(&self, job: &str) -> String {
         format!("{}:{job}", self.settings.stream)
     }
 
-    /// Whether Redis answers.
+    /// Whether Redis answers a `PING`.
     pub(crate) async fn answers(&self) -> bool {
         self.query::<String>(&redis::cmd("PING")).await.is_ok()
     }
 
-    /// Makes a job's stream with its first entry, its time to live and its group, all or nothing.
+    /// Creates the job's stream with its first entry, its TTL and its consumer group, in one
+    /// transaction.
     pub(crate) async fn begin(&self, job: &str, steps: u32) -> anyhow::Result<()> {
         let stream = self.stream(job);
         let mut transaction = redis::pipe();
@@ -55,48 +58,54 @@ impl Bus {
             .atomic()
             .xadd(&stream, "*", &[("kind", "submitted"), ("steps", &steps.to_string())])
             .ignore();
-        if let Some(time) = self.settings.time_to_live {
-            transaction.expire(&stream, i64::try_from(time.as_secs()).unwrap_or(i64::MAX)).ignore();
+        if let Some(time_to_live) = self.settings.time_to_live {
+            let seconds = i64::try_from(time_to_live.as_secs()).unwrap_or(i64::MAX);
+            transaction.expire(&stream, seconds).ignore();
         }
         transaction.xgroup_create(&stream, &self.settings.group, "0").ignore();
-        let mut connection = self.connected().await?;
-        let answer = timeout(ANSWER, transaction.query_async::<()>(&mut connection)).await;
-        self.judged(answer).await
+
+        let mut connection = self.get_or_connect().await?;
+        let answer = timeout(REDIS_TIMEOUT, transaction.query_async::<()>(&mut connection)).await;
+        self.check_answer(answer).await
     }
 
-    /// Takes the entries that are not taken yet, which stay pending until the end; returns whether
-    /// there still is such a stream.
+    /// Reads the job's new entries as a member of the consumer group. They stay pending until the
+    /// job ends. Returns whether the stream still exists.
     pub(crate) async fn take(&self, job: &str) -> anyhow::Result<bool> {
-        let mut take = redis::cmd("XREADGROUP");
-        take.arg("GROUP")
+        let mut command = redis::cmd("XREADGROUP");
+        command
+            .arg("GROUP")
             .arg(&self.settings.group)
             .arg("dispatcher")
             .arg("STREAMS")
             .arg(self.stream(job))
             .arg(">");
-        match self.query::<redis::Value>(&take).await {
+
+        match self.query::<redis::Value>(&command).await {
             Ok(answer) => Ok(!matches!(answer, redis::Value::Nil)),
             Err(error) if error.to_string().contains("NOGROUP") => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// Adds an entry to a stream if there still is one, and returns whether there is: a stream that
-    /// was lost is not begun again.
+    /// Adds an entry to the job's stream, and returns whether the stream still exists. A lost
+    /// stream is not created again.
     pub(crate) async fn add(&self, job: &str, kind: &str, step: u32) -> anyhow::Result<bool> {
-        let mut add = redis::cmd("XADD");
-        add.arg(self.stream(job))
+        let mut command = redis::cmd("XADD");
+        command
+            .arg(self.stream(job))
             .arg("NOMKSTREAM")
             .arg("*")
             .arg("kind")
             .arg(kind)
             .arg("step")
             .arg(step);
-        let id: Option<String> = self.query(&add).await?;
-        Ok(id.is_some())
+
+        let entry_id: Option<String> = self.query(&command).await?;
+        Ok(entry_id.is_some())
     }
 
-    /// Whether the job's stream is there.
+    /// Whether the job's stream exists.
     pub(crate) async fn has(&self, job: &str) -> anyhow::Result<bool> {
         self.query(redis::cmd("EXISTS").arg(self.stream(job))).await
     }
@@ -107,42 +116,45 @@ impl Bus {
     }
 
     async fn query<T: FromRedisValue>(&self, command: &Cmd) -> anyhow::Result<T> {
-        let mut connection = self.connected().await?;
-        let answer = timeout(ANSWER, command.query_async(&mut connection)).await;
-        self.judged(answer).await
+        let mut connection = self.get_or_connect().await?;
+        let answer = timeout(REDIS_TIMEOUT, command.query_async(&mut connection)).await;
+        self.check_answer(answer).await
     }
 
-    /// Gives a connection up that breaks or does not answer: the next call makes another.
-    async fn judged<T>(&self, answer: Result<RedisResult<T>, Elapsed>) -> anyhow::Result<T> {
+    /// Returns the value of an answer. After a connection error or a timeout, marks the connection
+    /// as broken, so that the next command connects again.
+    async fn check_answer<T>(&self, answer: Result<RedisResult<T>, Elapsed>) -> anyhow::Result<T> {
         let error: anyhow::Error = match answer {
             Ok(Ok(value)) => return Ok(value),
-            // An error of Redis' own says nothing against the connection.
-            Ok(Err(error))
-                if error.kind() != redis::ErrorKind::Io && !error.is_unrecoverable_error() =>
-            {
-                return Err(error.into());
-            }
-            Ok(Err(error)) => error.into(),
-            Err(_) => anyhow!("Redis did not answer within {ANSWER:?}"),
+            Ok(Err(error)) if is_connection_error(&error) => error.into(),
+            // An error reply from Redis does not mean that the connection is broken.
+            Ok(Err(error)) => return Err(error.into()),
+            Err(_) => anyhow!("Redis did not answer within {REDIS_TIMEOUT:?}"),
         };
-        *self.connection.lock().await = State::Broken;
+        *self.connection.lock().await = BusConnection::Broken;
         Err(error)
     }
 
-    async fn connected(&self) -> anyhow::Result<MultiplexedConnection> {
+    /// Returns the shared connection, and opens it first if there is none.
+    async fn get_or_connect(&self) -> anyhow::Result<MultiplexedConnection> {
         let mut state = self.connection.lock().await;
         match &*state {
-            State::Connected(connection) => return Ok(connection.clone()),
-            State::Broken if !self.settings.reconnect => {
+            BusConnection::Connected(connection) => return Ok(connection.clone()),
+            BusConnection::Broken if !self.settings.reconnect => {
                 bail!("the connection broke, and RECONNECT is false")
             }
-            State::Never | State::Broken => {}
+            BusConnection::NeverConnected | BusConnection::Broken => {}
         }
-        let connection = timeout(ANSWER, self.client.get_multiplexed_async_connection())
+
+        let connection = timeout(REDIS_TIMEOUT, self.client.get_multiplexed_async_connection())
             .await
-            .with_context(|| format!("Redis did not take a connection within {ANSWER:?}"))?
+            .with_context(|| format!("Redis did not take a connection within {REDIS_TIMEOUT:?}"))?
             .context("Redis cannot be reached")?;
-        *state = State::Connected(connection.clone());
+        *state = BusConnection::Connected(connection.clone());
         Ok(connection)
     }
+}
+
+fn is_connection_error(error: &redis::RedisError) -> bool {
+    error.kind() == redis::ErrorKind::Io || error.is_unrecoverable_error()
 }

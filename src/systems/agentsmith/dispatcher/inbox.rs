@@ -1,15 +1,21 @@
-//! Waits for jobs that other programs push onto a list.
+//! Waits for jobs that other programs push onto a Redis list.
 
 use super::{jobs::Jobs, settings::Settings};
 use crate::plan::example_server::{causes, every};
 use redis::{AsyncConnectionConfig, Client};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-const BLOCK: Duration = Duration::from_secs(2);
+/// How long one `BLPOP` waits for an entry.
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a short job for each entry of the list `inbox`.
+///
+/// Retries until the first connection succeeds. After a later error, it connects again only if
+/// `LISTEN_AGAIN` is true.
 pub(super) async fn listen(jobs: Arc<Jobs>, settings: Settings) {
-    let (mut tick, mut has_listened) = (every(Duration::from_secs(1)), false);
+    let mut tick = every(RETRY_INTERVAL);
+    let mut has_listened = false;
     while settings.listen_again || !has_listened {
         tick.tick().await;
         let Err(error) = take_jobs(&jobs, &settings, &mut has_listened).await;
@@ -17,20 +23,22 @@ pub(super) async fn listen(jobs: Arc<Jobs>, settings: Settings) {
     }
 }
 
+/// Connects to Redis, sets `has_listened`, and submits jobs from the list until an error occurs.
 async fn take_jobs(
     jobs: &Arc<Jobs>,
     settings: &Settings,
     has_listened: &mut bool,
 ) -> anyhow::Result<Infallible> {
-    let config = AsyncConnectionConfig::new().set_response_timeout(Some(2 * BLOCK));
+    let config = AsyncConnectionConfig::new().set_response_timeout(Some(2 * BLOCK_TIMEOUT));
     let mut connection = Client::open(settings.redis_url.as_str())?
         .get_multiplexed_async_connection_with_config(&config)
         .await?;
     *has_listened = true;
+
     loop {
         let entry: redis::Value = redis::cmd("BLPOP")
             .arg("inbox")
-            .arg(BLOCK.as_secs())
+            .arg(BLOCK_TIMEOUT.as_secs())
             .query_async(&mut connection)
             .await?;
         if entry != redis::Value::Nil {

@@ -1,4 +1,7 @@
-//! Jobs: what state each is in, and what moves it on.
+//! Runs the dispatcher's jobs and tracks the state of each.
+//!
+//! A job does no real work: it adds one entry to its Redis stream for each step, and deletes the
+//! stream at the end. If the stream disappears before that, the job is lost.
 
 use super::bus::Bus;
 use crate::plan::example_server::{causes, every};
@@ -6,157 +9,174 @@ use serde::Serialize;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
-/// How often streams of running jobs are looked after: a lost job is reported about so soon.
+/// How often the streams of running jobs are checked. A lost job is reported after about this time.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What a job is.
+/// The stages in the life of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum State {
-    /// Its stream is there, nobody has taken it.
+    /// The stream exists, but the consumer group has not read it yet.
     Queued,
-    /// It was taken.
+    /// The consumer group has read the stream.
     Running,
-    /// Its work is done, and its stream is being deleted.
+    /// The work is done, and the stream is being deleted.
     Ending,
-    /// It ended, and its stream is deleted.
+    /// The job has ended, and the stream is deleted.
     Done,
-    /// Redis has lost its stream.
+    /// Redis has lost the stream.
     Lost,
 }
 
-/// A job as it is reported.
+impl State {
+    fn is_final(self) -> bool {
+        matches!(self, Self::Done | Self::Lost)
+    }
+}
+
+/// A job as the HTTP API reports it.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Job {
-    /// Names it.
     pub(crate) id: String,
-    /// Its stream in Redis.
+    /// The Redis key of the job's stream.
     pub(crate) stream: String,
-    /// What it is.
     pub(crate) state: State,
 }
 
-/// All jobs since the start.
+/// All jobs that were submitted since the dispatcher started.
 #[derive(Debug)]
 pub(crate) struct Jobs {
     pub(crate) bus: Bus,
-    next: AtomicU64,
-    all: Mutex<BTreeMap<String, Job>>,
+    next_number: AtomicU64,
+    by_id: Mutex<BTreeMap<String, Job>>,
 }
 
 impl Jobs {
-    /// None yet.
     pub(crate) fn new(bus: Bus) -> Self {
-        Self { bus, next: AtomicU64::new(1), all: Mutex::default() }
+        Self { bus, next_number: AtomicU64::new(1), by_id: Mutex::default() }
     }
 
-    /// Submits a job that takes so long in so many steps.
+    /// Creates the stream of a new job, and runs the job in the background. Its steps are spread
+    /// evenly over `duration`.
     pub(crate) async fn submit(
         self: &Arc<Self>,
         steps: u32,
-        time: Duration,
+        duration: Duration,
     ) -> anyhow::Result<Job> {
-        let id = format!("{}-{}", std::process::id(), self.next.fetch_add(1, Ordering::Relaxed));
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let id = format!("{}-{number}", std::process::id());
         self.bus.begin(&id, steps).await?;
+
         let job = Job { stream: self.bus.stream(&id), id: id.clone(), state: State::Queued };
-        self.keep(job.clone());
-        tokio::spawn(Arc::clone(self).work(id, steps.max(1), time));
+        self.log_and_store(job.clone());
+        tokio::spawn(Arc::clone(self).run(id, steps.max(1), duration));
         Ok(job)
     }
 
-    /// One job.
     pub(crate) fn get(&self, id: &str) -> Option<Job> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner).get(id).cloned()
+        self.lock().get(id).cloned()
     }
 
-    /// All of them.
     pub(crate) fn list(&self) -> Vec<Job> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.lock().values().cloned().collect()
     }
 
-    fn keep(&self, job: Job) {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Job>> {
+        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_running(&self, id: &str) -> bool {
+        self.get(id).is_some_and(|job| job.state == State::Running)
+    }
+
+    fn log_and_store(&self, job: Job) {
         println!("{}", serde_json::json!({ "job": job.id, "state": job.state }));
-        self.all.lock().unwrap_or_else(PoisonError::into_inner).insert(job.id.clone(), job);
+        self.lock().insert(job.id.clone(), job);
     }
 
-    /// Changes a job that has not ended.
-    fn becomes(&self, id: &str, state: State) {
-        if let Some(job) =
-            self.get(id).filter(|job| !matches!(job.state, State::Done | State::Lost))
+    /// Changes the state of a job, unless the job is already done or lost.
+    fn set_state(&self, id: &str, state: State) {
+        if let Some(job) = self.get(id)
+            && !job.state.is_final()
         {
-            self.keep(Job { state, ..job });
+            self.log_and_store(Job { state, ..job });
         }
     }
 
-    /// Runs a job to its end. Whatever Redis does not answer is asked again at the next tick; what
-    /// it has lost is lost.
-    async fn work(self: Arc<Self>, id: String, steps: u32, time: Duration) {
-        let mut tick = every((time / steps).max(Duration::from_millis(1)));
+    /// Runs a job until it is done or lost. Commands that Redis does not answer are retried, but a
+    /// lost stream is not restored.
+    async fn run(self: Arc<Self>, id: String, steps: u32, duration: Duration) {
+        let step_duration = (duration / steps).max(Duration::from_millis(1));
+        let mut tick = every(step_duration);
         tick.tick().await;
-        if !self.goes_on(&id, || self.bus.take(&id)).await {
+        if !self.retry_until_answered(&id, || self.bus.take(&id)).await {
             return;
         }
-        self.becomes(&id, State::Running);
+
+        self.set_state(&id, State::Running);
         for step in 1..=steps {
             tick.tick().await;
-            if !self.goes_on(&id, || self.bus.add(&id, "progress", step)).await {
+            if !self.retry_until_answered(&id, || self.bus.add(&id, "progress", step)).await {
                 return;
             }
         }
-        // Said before the stream goes, or the watch would take a finished job for a lost one.
-        self.becomes(&id, State::Ending);
-        if self.goes_on(&id, || async { self.bus.end(&id).await.map(|()| true) }).await {
-            self.becomes(&id, State::Done);
+
+        // The state changes before the stream is deleted. Otherwise the periodic check of the
+        // streams would report a finished job as lost.
+        self.set_state(&id, State::Ending);
+        let delete_stream = || async { self.bus.end(&id).await.map(|()| true) };
+        if self.retry_until_answered(&id, delete_stream).await {
+            self.set_state(&id, State::Done);
         }
     }
 
-    /// Asks until there is an answer, which shows whether the job's stream is there. A job without
-    /// one is lost and does not go on; one that has ended meanwhile does not either.
-    async fn goes_on<F: Future<Output = anyhow::Result<bool>>>(
+    /// Retries `command` until Redis answers, and returns whether the job can continue.
+    ///
+    /// `command` returns whether the job's stream exists. If it does not, the job is marked as
+    /// lost. The retries also stop if the job has ended in the meantime.
+    async fn retry_until_answered<F: Future<Output = anyhow::Result<bool>>>(
         &self,
         id: &str,
-        ask: impl Fn() -> F,
+        command: impl Fn() -> F,
     ) -> bool {
         let mut tick = every(POLL_INTERVAL);
         loop {
             tick.tick().await;
-            match ask().await {
+            match command().await {
                 Ok(true) => return true,
-                Ok(false) => self.becomes(id, State::Lost),
-                Err(error) => {
-                    eprintln!("{}", serde_json::json!({ "job": id, "redis": causes(&error) }));
-                }
+                Ok(false) => self.set_state(id, State::Lost),
+                Err(error) => log_redis_error(id, &error),
             }
-            if self.get(id).is_none_or(|job| matches!(job.state, State::Done | State::Lost)) {
+            if self.get(id).is_none_or(|job| job.state.is_final()) {
                 return false;
             }
         }
     }
 }
 
-/// Looks after the streams of running jobs: one that is gone is a job lost.
+/// Checks the streams of running jobs periodically, and marks a job as lost if its stream is gone.
 pub(crate) async fn watch(jobs: Arc<Jobs>) {
     let mut tick = every(POLL_INTERVAL);
     loop {
         tick.tick().await;
         for job in jobs.list().into_iter().filter(|job| job.state == State::Running) {
             match jobs.bus.has(&job.id).await {
-                // A job that ended between the list and the look has no stream either, and is not
-                // running any more.
-                Ok(false) if jobs.get(&job.id).is_some_and(|job| job.state == State::Running) => {
-                    jobs.becomes(&job.id, State::Lost);
-                }
+                // A job that has ended since it was listed has no stream either, so its state is
+                // read again.
+                Ok(false) if jobs.is_running(&job.id) => jobs.set_state(&job.id, State::Lost),
                 Ok(_) => {}
-                Err(error) => {
-                    eprintln!("{}", serde_json::json!({ "job": job.id, "redis": causes(&error) }));
-                }
+                Err(error) => log_redis_error(&job.id, &error),
             }
         }
     }
+}
+
+fn log_redis_error(job_id: &str, error: &anyhow::Error) {
+    eprintln!("{}", serde_json::json!({ "job": job_id, "redis": causes(error) }));
 }

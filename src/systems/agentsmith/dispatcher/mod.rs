@@ -1,8 +1,8 @@
-//! Stands for the agentsmith dispatcher: takes jobs over HTTP, runs them over Redis streams, and
-//! reports those that Redis has lost.
+//! An example server that stands in for the agentsmith dispatcher.
 //!
-//! Three settings make it wrong on purpose: `RECONNECT=false`, `LISTEN_AGAIN=false` and
-//! `STREAM_TTL_SECONDS=0`.
+//! It accepts jobs over HTTP, runs them over Redis streams, and reports a job as lost if Redis
+//! loses its stream. Three settings make it faulty on purpose: `RECONNECT=false`,
+//! `LISTEN_AGAIN=false` and `STREAM_TTL_SECONDS=0`.
 
 mod bus;
 mod inbox;
@@ -12,11 +12,12 @@ mod web;
 
 use std::sync::Arc;
 
-/// Takes jobs, and watches over those that run.
+/// Starts the background tasks and serves the HTTP API.
 pub(super) async fn serve() -> anyhow::Result<()> {
     let settings = settings::Settings::from_environment()?;
     let port = settings.http_port;
     let jobs = Arc::new(jobs::Jobs::new(bus::Bus::new(settings.clone())?));
+
     tokio::spawn(inbox::listen(Arc::clone(&jobs), settings));
     tokio::spawn(jobs::watch(Arc::clone(&jobs)));
     crate::plan::example_server::answer(port, web::routes(jobs)).await

@@ -1,45 +1,44 @@
-//! What the environment asks for.
+//! Reads the dispatcher's settings from environment variables.
 
 use crate::plan::example_server::variable;
 use anyhow::{Context as _, bail};
 use std::time::Duration;
 
-/// The settings of this dispatcher.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// `redis://redis:6379`.
+    /// `REDIS_URL`, such as `redis://redis:6379`.
     pub(crate) redis_url: String,
-    /// `JOB_STREAM`: a job's stream is this, a colon and its id.
+    /// `JOB_STREAM`: the key of a job's stream is this prefix, a colon and the job's id.
     pub(crate) stream: String,
-    /// `JOB_GROUP`.
+    /// `JOB_GROUP`: the consumer group of each stream.
     pub(crate) group: String,
-    /// `STREAM_TTL_SECONDS`; none for 0.
+    /// `STREAM_TTL_SECONDS`. `None` if it is 0: streams then never expire.
     pub(crate) time_to_live: Option<Duration>,
-    /// `RECONNECT`.
+    /// `RECONNECT`: whether the bus connects again after its connection has broken.
     pub(crate) reconnect: bool,
-    /// `LISTEN_AGAIN`: it waits for jobs again after a broken connection.
+    /// `LISTEN_AGAIN`: whether the inbox waits for jobs again after its connection has broken.
     pub(crate) listen_again: bool,
-    /// `HTTP_PORT`.
+    /// `HTTP_PORT`: the port of the HTTP API.
     pub(crate) http_port: u16,
 }
 
 impl Settings {
-    /// Reads them all.
     pub(crate) fn from_environment() -> anyhow::Result<Self> {
-        let seconds: u64 = number("STREAM_TTL_SECONDS", "7200")?;
+        let ttl_seconds: u64 = number_variable("STREAM_TTL_SECONDS", "7200")?;
         Ok(Self {
             redis_url: variable("REDIS_URL", "redis://redis:6379"),
             stream: variable("JOB_STREAM", "job"),
             group: variable("JOB_GROUP", "agents"),
-            time_to_live: (seconds > 0).then(|| Duration::from_secs(seconds)),
-            reconnect: is_on("RECONNECT")?,
-            listen_again: is_on("LISTEN_AGAIN")?,
-            http_port: number("HTTP_PORT", "8080")?,
+            time_to_live: (ttl_seconds > 0).then(|| Duration::from_secs(ttl_seconds)),
+            reconnect: bool_variable("RECONNECT")?,
+            listen_again: bool_variable("LISTEN_AGAIN")?,
+            http_port: number_variable("HTTP_PORT", "8080")?,
         })
     }
 }
 
-fn is_on(name: &str) -> anyhow::Result<bool> {
+/// Reads a variable that is `true` or `false`. The default is `true`.
+fn bool_variable(name: &str) -> anyhow::Result<bool> {
     match variable(name, "true").as_str() {
         "true" => Ok(true),
         "false" => Ok(false),
@@ -47,7 +46,7 @@ fn is_on(name: &str) -> anyhow::Result<bool> {
     }
 }
 
-fn number<N: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
+fn number_variable<N: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
     name: &str,
     default: &str,
 ) -> anyhow::Result<N> {

@@ -11,27 +11,26 @@ use axum::{
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 
-/// A job to be done.
+/// The body of `POST /jobs`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
-    /// In how many steps.
+struct JobRequest {
+    /// The number of progress entries that the job adds to its stream.
     steps: u32,
-    /// How long, in all.
+    /// The duration of all steps together.
     duration_ms: u64,
 }
 
-/// The routes.
 pub(crate) fn routes(jobs: Arc<Jobs>) -> Router {
     Router::new()
         .route("/healthz", get(async || "alive"))
-        .route("/readyz", get(ready))
-        .route("/jobs", post(submit).get(list))
-        .route("/jobs/{id}", get(job))
+        .route("/readyz", get(readiness))
+        .route("/jobs", post(submit_job).get(list_jobs))
+        .route("/jobs/{id}", get(get_job))
         .with_state(jobs)
 }
 
-async fn ready(State(jobs): State<Arc<Jobs>>) -> (StatusCode, &'static str) {
+async fn readiness(State(jobs): State<Arc<Jobs>>) -> (StatusCode, &'static str) {
     if jobs.bus.answers().await {
         (StatusCode::OK, "connected")
     } else {
@@ -39,21 +38,22 @@ async fn ready(State(jobs): State<Arc<Jobs>>) -> (StatusCode, &'static str) {
     }
 }
 
-async fn submit(
+async fn submit_job(
     State(jobs): State<Arc<Jobs>>,
-    Json(wanted): Json<Wanted>,
+    Json(request): Json<JobRequest>,
 ) -> Result<(StatusCode, Json<Job>), (StatusCode, String)> {
-    match jobs.submit(wanted.steps, Duration::from_millis(wanted.duration_ms)).await {
+    let duration = Duration::from_millis(request.duration_ms);
+    match jobs.submit(request.steps, duration).await {
         Ok(job) => Ok((StatusCode::CREATED, Json(job))),
         Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, causes(&error))),
     }
 }
 
-async fn list(State(jobs): State<Arc<Jobs>>) -> Json<Vec<Job>> {
+async fn list_jobs(State(jobs): State<Arc<Jobs>>) -> Json<Vec<Job>> {
     Json(jobs.list())
 }
 
-async fn job(
+async fn get_job(
     State(jobs): State<Arc<Jobs>>,
     Path(id): Path<String>,
 ) -> Result<Json<Job>, StatusCode> {

@@ -1,5 +1,7 @@
-//! Answers from Redis what it has, and puts there what it has not. It keeps nothing in its own
-//! memory: the document knows one cache, and a second one would have changes of its own to hear of.
+//! Reads items from Redis. On a miss, loads the item from the catalogue and stores it in Redis.
+//!
+//! Nothing is cached in memory. The system's document describes only one cache, and a second one
+//! would need its own invalidation.
 
 use super::{
     catalogue::Thing,
@@ -16,10 +18,10 @@ use std::{
     io::{Read as _, Write as _},
 };
 
-/// What every gzip file begins with, and no text does.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+/// The first bytes of all gzip data. No UTF-8 text starts with them.
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// The cache and what it needs.
+/// The cache, shared by the HTTP handlers and the background tasks.
 pub(crate) struct Cache {
     pub(crate) settings: Settings,
     pub(crate) master: Master,
@@ -27,7 +29,7 @@ pub(crate) struct Cache {
     pub(crate) statistics: Statistics,
 }
 
-/// The text of a thing, and where it comes from.
+/// The text of an item, and whether it was a cache hit.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) text: String,
@@ -35,81 +37,84 @@ pub(crate) struct Answer {
 }
 
 impl Cache {
-    /// Nothing is connected yet.
+    /// Creates a cache that is not connected to Redis yet.
     pub(crate) fn new(settings: Settings) -> Self {
-        let master = Master::new(settings.servers.clone());
-        let invalidations = Invalidations::new(settings.invalidation);
         Self {
-            master,
-            invalidations,
+            master: Master::new(settings.servers.clone()),
+            invalidations: Invalidations::new(settings.invalidation),
             statistics: Statistics::new(settings.metrics.clone()),
             settings,
         }
     }
 
-    /// Under which key the thing lies in Redis.
-    pub(crate) fn key(&self, thing: Thing) -> String {
-        format!("{}{thing}", self.settings.servers.instance_name)
+    /// Returns the Redis key of the item.
+    pub(crate) fn key(&self, item: Thing) -> String {
+        format!("{}{item}", self.settings.servers.instance_name)
     }
 
-    /// The text of a thing. Whatever is the matter with Redis, there is one.
-    pub(crate) async fn get(&self, thing: Thing) -> Answer {
-        let found = self.look_up(thing).await;
-        self.statistics.count(thing.kind, found.is_some());
-        if let Some(text) = found {
+    /// Returns the text of an item. This succeeds even if Redis is unavailable.
+    pub(crate) async fn get(&self, item: Thing) -> Answer {
+        let cached = self.look_up(item).await;
+        self.statistics.count(item.kind, cached.is_some());
+        if let Some(text) = cached {
             return Answer { text, from_cache: true };
         }
-        Answer { text: self.put(thing).await.0, from_cache: false }
+
+        let text = item.load();
+        // The request is answered whether or not Redis stores the text.
+        let _ = self.store(item, &text).await;
+        Answer { text, from_cache: false }
     }
 
-    /// Whether answers come from Redis now.
+    /// Whether items are currently read from Redis.
     pub(crate) fn is_used(&self) -> bool {
-        self.master.connected_for().is_some_and(|time| self.invalidations.are_settled(time))
+        self.master.connected_for().is_some_and(|age| self.invalidations.are_settled(age))
     }
 
-    async fn look_up(&self, thing: Thing) -> Option<String> {
+    /// Returns the cached text of an item, or `None` on a miss or any error.
+    async fn look_up(&self, item: Thing) -> Option<String> {
         if !self.is_used() {
             return None;
         }
+
         let value: Option<Vec<u8>> =
-            self.master.ask(redis::cmd("GET").arg(self.key(thing))).await.ok()?;
-        match unpacked(&value?) {
+            self.master.ask(redis::cmd("GET").arg(self.key(item))).await.ok()?;
+        match decompress(&value?) {
             Ok(text) => Some(text),
-            // Foreign or damaged: it is replaced by what is put there next.
+            // The value is damaged or from another program. The next write replaces it.
             Err(error) => {
-                eprintln!(
-                    "{}",
-                    serde_json::json!({ "key": self.key(thing), "unreadable": causes(&error) })
-                );
+                let key = self.key(item);
+                eprintln!("{}", serde_json::json!({ "key": key, "unreadable": causes(&error) }));
                 None
             }
         }
     }
 
-    /// Loads a thing from behind the cache and puts it there; returns whether Redis has taken it.
-    pub(crate) async fn put(&self, thing: Thing) -> (String, Result<(), Away>) {
-        let (text, defaults) = (thing.load(), &self.settings.defaults);
+    /// Writes the text of an item to Redis with the TTL of its kind, compressed if it is long.
+    pub(crate) async fn store(&self, item: Thing, text: &str) -> Result<(), Away> {
+        let defaults = &self.settings.defaults;
         let value = if defaults.compresses(text.len()) {
-            Cow::Owned(packed(text.as_bytes()))
+            Cow::Owned(compress(text.as_bytes()))
         } else {
             Cow::Borrowed(text.as_bytes())
         };
-        let mut set = redis::cmd("SET");
-        set.arg(self.key(thing))
+
+        let mut command = redis::cmd("SET");
+        command
+            .arg(self.key(item))
             .arg(value.as_ref())
             .arg("EX")
-            .arg(defaults.time_to_live(thing.kind));
-        let taken = self.master.ask(&set).await;
-        (text, taken)
+            .arg(defaults.time_to_live(item.kind));
+        self.master.ask(&command).await
     }
 
-    /// The thing has changed behind the cache.
-    pub(crate) fn changed(&self, thing: Thing) {
-        self.invalidations.add(self.key(thing));
+    /// Schedules the deletion of the cached text, because the item has changed in the catalogue.
+    pub(crate) fn changed(&self, item: Thing) {
+        self.invalidations.add(self.key(item));
     }
 }
 
-fn packed(bytes: &[u8]) -> Vec<u8> {
+fn compress(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder
         .write_all(bytes)
@@ -117,10 +122,12 @@ fn packed(bytes: &[u8]) -> Vec<u8> {
         .expect("memory takes what is written to it")
 }
 
-fn unpacked(bytes: &[u8]) -> anyhow::Result<String> {
-    if !bytes.starts_with(&GZIP) {
+/// Returns the text in a stored value, which is either gzip or plain UTF-8.
+fn decompress(bytes: &[u8]) -> anyhow::Result<String> {
+    if !bytes.starts_with(&GZIP_MAGIC) {
         return String::from_utf8(bytes.to_vec()).context("neither text nor gzip");
     }
+
     let mut text = String::new();
     GzDecoder::new(bytes).read_to_string(&mut text).context("gzip that is damaged")?;
     Ok(text)
@@ -133,10 +140,10 @@ mod tests {
     #[test]
     fn what_is_packed_is_recognised_and_unpacked() {
         let text = "words ".repeat(500);
-        let packed = packed(text.as_bytes());
-        assert!(packed.starts_with(&GZIP) && packed.len() < text.len() / 10);
-        assert_eq!(unpacked(&packed).expect("gzip"), text);
-        assert_eq!(unpacked(b"plain").expect("text"), "plain");
-        assert!(unpacked(&packed[..20]).is_err() && unpacked(&[0xff]).is_err());
+        let packed = compress(text.as_bytes());
+        assert!(packed.starts_with(&GZIP_MAGIC) && packed.len() < text.len() / 10);
+        assert_eq!(decompress(&packed).expect("gzip"), text);
+        assert_eq!(decompress(b"plain").expect("text"), "plain");
+        assert!(decompress(&packed[..20]).is_err() && decompress(&[0xff]).is_err());
     }
 }

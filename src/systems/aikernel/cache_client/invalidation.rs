@@ -1,78 +1,94 @@
-//! Takes out of the cache what has changed, and goes on until that is sure to last.
+//! Deletes the cached text of changed items from Redis.
+//!
+//! A single deletion can be undone by a race with another client or by a failover. So each deletion
+//! is repeated until neither can happen any more.
 
 use super::master::Master;
 use crate::plan::example_server::every;
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 use tokio::sync::Notify;
 
 /// How often a deletion is repeated.
-const EVERY: Duration = Duration::from_millis(250);
-/// A deletion counts when Redis acknowledges it so long after the change. What may undo an earlier
-/// one is over by then: a client that had read the old text just before and put it into the cache
-/// just after, and a master that was lost before its replicas heard of it.
-const LASTS: Duration = Duration::from_secs(1);
-/// So long after it was connected a client does without the cache: others may still have to take
-/// out what changed while there was no master.
-const SETTLED: Duration = Duration::from_secs(2);
+const REPEAT_INTERVAL: Duration = Duration::from_millis(250);
+/// A deletion is final if Redis acknowledges it at least this long after the change.
+///
+/// An earlier one can be undone in two ways. Another client may have loaded the old text just
+/// before the change and cache it just after. Or the master may fail before its replicas have
+/// received the deletion.
+const FINAL_AFTER: Duration = Duration::from_secs(1);
+/// How long a client avoids the cache after it has connected. Other clients may still have to
+/// delete items that changed while there was no master.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// Keys of what has changed, with the time of the change.
+/// The queue of keys that must be deleted from Redis.
 #[derive(Debug)]
 pub(crate) struct Invalidations {
-    /// Whether the client takes out what has changed. Otherwise others have the old text until its
-    /// lifetime is over.
-    lasting: bool,
+    /// If false, nothing is deleted, and other clients read the old text until it expires.
+    is_enabled: bool,
+    /// The key of each changed item, with the time of the change.
     pending: Mutex<BTreeMap<String, Instant>>,
-    new: Notify,
+    key_added: Notify,
 }
 
 impl Invalidations {
-    /// Nothing has changed yet.
-    pub(crate) fn new(lasting: bool) -> Self {
-        Self { lasting, pending: Mutex::default(), new: Notify::new() }
+    pub(crate) fn new(is_enabled: bool) -> Self {
+        Self { is_enabled, pending: Mutex::default(), key_added: Notify::new() }
     }
 
-    /// Whether a client that has been connected for so long may believe what it reads.
-    pub(crate) fn are_settled(&self, connected: Duration) -> bool {
-        !self.lasting || connected >= SETTLED
+    /// Whether a client whose connection has this age can trust the cache.
+    pub(crate) fn are_settled(&self, connection_age: Duration) -> bool {
+        !self.is_enabled || connection_age >= SETTLE_TIME
     }
 
-    /// What lies under the key has changed.
+    /// Queues the key of an item that has just changed.
     pub(crate) fn add(&self, key: String) {
-        if self.lasting {
-            self.pending.lock().unwrap_or_else(PoisonError::into_inner).insert(key, Instant::now());
-            self.new.notify_one();
+        if self.is_enabled {
+            self.lock_pending().insert(key, Instant::now());
+            self.key_added.notify_one();
         }
     }
 
-    /// Deletes whatever has changed, at once and again.
+    /// Deletes each queued key at once, and then repeatedly until the deletion is final. Never
+    /// returns.
     pub(crate) async fn deliver(&self, master: &Master) {
-        let mut tick = every(EVERY);
+        let mut tick = every(REPEAT_INTERVAL);
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
-                () = self.new.notified() => {}
+                () = self.key_added.notified() => {}
             }
-            let pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            if pending.is_empty() {
+            let batch = self.lock_pending().clone();
+            if batch.is_empty() {
                 continue;
             }
-            let asked = Instant::now();
-            let mut delete = redis::cmd("UNLINK");
-            delete.arg(pending.keys().collect::<Vec<_>>());
-            // Without a master it stays pending, and so does what has changed again meanwhile.
-            if master.ask::<u64>(&delete).await.is_ok() {
-                let is_done = |key: &String, changed: &Instant| {
-                    pending.get(key) == Some(changed) && asked.duration_since(*changed) >= LASTS
-                };
-                self.pending
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .retain(|key, changed| !is_done(key, changed));
+
+            let sent_at = Instant::now();
+            let mut command = redis::cmd("UNLINK");
+            command.arg(batch.keys().collect::<Vec<_>>());
+            // Without a master, all keys stay in the queue.
+            if master.ask::<u64>(&command).await.is_ok() {
+                self.remove_final(&batch, sent_at);
             }
         }
+    }
+
+    /// Removes the keys from the queue whose deletion at `sent_at` was final.
+    fn remove_final(&self, deleted: &BTreeMap<String, Instant>, sent_at: Instant) {
+        let mut pending = self.lock_pending();
+        for (key, changed_at) in deleted {
+            let is_final = sent_at.duration_since(*changed_at) >= FINAL_AFTER;
+            let has_not_changed_again = pending.get(key) == Some(changed_at);
+            if is_final && has_not_changed_again {
+                pending.remove(key);
+            }
+        }
+    }
+
+    fn lock_pending(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,5 +1,7 @@
-//! The connection to the master: found by asking, given up when it breaks or hangs, and recreated
-//! in the background.
+//! Keeps a connection to the Redis master.
+//!
+//! The master is found by trying all servers of the connection string at once. If a command fails
+//! or times out, the connection is dropped, and a background task connects again.
 
 use super::connection_string::Servers;
 use crate::plan::example_server::{causes, every};
@@ -9,155 +11,152 @@ use redis::{
     RedisConnectionInfo, aio::MultiplexedConnection,
 };
 use serde::Serialize;
+use serde_json::json;
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 use tokio::{task::JoinSet, time::timeout};
 
-/// How soon after one attempt to connect the next one begins.
-const AGAIN: Duration = Duration::from_millis(100);
-/// A deletion that nobody is hurt by: replicas refuse it, and masters that may take no writes.
-const PROBE: [&str; 2] = ["UNLINK", "nobody:has:this:key"];
+/// The time between two attempts to connect.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Deleting this key is a harmless write. Replicas refuse it, and so do masters that currently
+/// accept no writes.
+const UNUSED_KEY: &str = "nobody:has:this:key";
 
-/// Redis cannot be used now; why is reported once, by the task that reconnects.
+/// The error of a command while Redis cannot be used. The reason is logged once, not returned to
+/// every caller.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Away;
 
-/// The master, as long as there is one.
+/// The connection to the current master, shared by all requests.
 pub(crate) struct Master {
     servers: Arc<Servers>,
-    state: Mutex<State>,
+    state: Mutex<MasterState>,
 }
 
 #[derive(Default)]
-struct State {
-    link: Option<Link>,
-    snapshot: Attempts,
+struct MasterState {
+    /// `None` while the client is disconnected.
+    live: Option<LiveConnection>,
+    history: Attempts,
 }
 
 #[derive(Clone)]
-struct Link {
+struct LiveConnection {
     connection: MultiplexedConnection,
-    since: Instant,
+    /// Also tells one connection from the next.
+    opened_at: Instant,
 }
 
-/// The figures of the attempts to connect.
+/// Statistics about the attempts to connect, as `GET /redis` reports them.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Attempts {
-    /// Attempts to connect since the start.
+    /// The number of attempts since the client started.
     attempts: u32,
-    /// After how many of them it went on without Redis; 0 where it never had to.
+    /// The number of attempts after which the client went on without Redis, or 0 if it never did.
     gave_up_after: u32,
-    /// How long the last one took that failed.
+    /// The duration of the last failed attempt.
     last_failure_ms: Option<u128>,
-    /// Why it did.
+    /// The error of the last failed attempt.
     reason: Option<String>,
 }
 
 impl Master {
-    /// Nothing is connected yet.
+    /// Does not connect. Run [`Self::stay_connected`] for that.
     pub(crate) fn new(servers: Servers) -> Self {
         Self { servers: Arc::new(servers), state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, MasterState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The figures of the attempts to connect.
+    /// Returns the current statistics about the attempts to connect.
     pub(crate) fn snapshot(&self) -> Attempts {
-        self.state().snapshot.clone()
+        self.state().history.clone()
     }
 
-    /// For how long it has been the same connection; `None` without one.
+    /// Returns the age of the current connection, or `None` while disconnected.
     pub(crate) fn connected_for(&self) -> Option<Duration> {
-        self.state().link.as_ref().map(|link| link.since.elapsed())
+        self.state().live.as_ref().map(|live| live.opened_at.elapsed())
     }
 
-    /// One command. The commands are right, so that whatever goes wrong is a Redis that is gone,
-    /// hangs, or is master no more.
+    /// Sends a command to the master.
+    ///
+    /// The client only sends valid commands. So any error means that Redis is gone, hangs or is no
+    /// longer the master, and the connection is dropped.
     pub(crate) async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Away> {
-        let Some(mut link) = self.state().link.clone() else { return Err(Away) };
-        match command.query_async(&mut link.connection).await {
-            Ok(answer) => Ok(answer),
-            Err(error) => {
-                let mut state = self.state();
-                // Many may have waited for the same answer, and there may be another connection by
-                // now.
-                if state.link.as_ref().is_some_and(|now| now.since == link.since) {
-                    state.link = None;
-                    eprintln!(
-                        "{}",
-                        serde_json::json!({ "redis": "lost", "reason": error.to_string() })
-                    );
-                }
-                Err(Away)
-            }
+        let Some(mut used) = self.state().live.clone() else { return Err(Away) };
+        let error = match command.query_async(&mut used.connection).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+
+        // Several commands may fail on the same connection, and it may have been replaced already.
+        let mut state = self.state();
+        let is_current = state.live.as_ref().is_some_and(|live| live.opened_at == used.opened_at);
+        if is_current {
+            state.live = None;
+            eprintln!("{}", json!({ "redis": "lost", "reason": error.to_string() }));
         }
+        Err(Away)
     }
 
-    /// Connects, and does so again whenever the connection was given up. Ends only where the
-    /// settings want a client to end that begins without Redis.
+    /// Connects, and connects again whenever the connection was dropped.
+    ///
+    /// Returns only if all attempts at startup fail and `AbortOnConnectFail` is set.
     pub(crate) async fn stay_connected(&self) -> anyhow::Error {
-        let mut tick = every(AGAIN);
-        let mut has_been_there = false;
+        let mut tick = every(RETRY_INTERVAL);
+        let mut has_connected = false;
         loop {
             tick.tick().await;
-            if self.state().link.is_some() {
+            if self.state().live.is_some() {
                 continue;
             }
+
             let began = Instant::now();
-            let found = find(&self.servers).await;
+            let result = find_master(&self.servers).await;
             let mut state = self.state();
-            state.snapshot.attempts += 1;
-            match found {
+            state.history.attempts += 1;
+            let attempts = state.history.attempts;
+
+            let error = match result {
                 Ok(connection) => {
-                    has_been_there = true;
-                    state.link = Some(Link { connection, since: Instant::now() });
-                    println!(
-                        "{}",
-                        serde_json::json!({ "redis": "found", "attempts": state.snapshot.attempts })
-                    );
+                    has_connected = true;
+                    state.live = Some(LiveConnection { connection, opened_at: Instant::now() });
+                    println!("{}", json!({ "redis": "found", "attempts": attempts }));
+                    continue;
                 }
-                Err(error) => {
-                    state.snapshot.last_failure_ms = Some(began.elapsed().as_millis());
-                    state.snapshot.reason = Some(causes(&error));
-                    if !has_been_there && state.snapshot.attempts == self.servers.connect_retry {
-                        if self.servers.abort_on_connect_fail {
-                            return error;
-                        }
-                        state.snapshot.gave_up_after = state.snapshot.attempts;
-                        println!(
-                            "{}",
-                            serde_json::json!({ "redis": "away", "attempts": state.snapshot.attempts, "reason": causes(&error) })
-                        );
-                    }
+                Err(error) => error,
+            };
+            state.history.last_failure_ms = Some(began.elapsed().as_millis());
+            state.history.reason = Some(causes(&error));
+
+            let startup_has_failed = !has_connected && attempts == self.servers.connect_retry;
+            if startup_has_failed {
+                if self.servers.abort_on_connect_fail {
+                    return error;
                 }
+                state.history.gave_up_after = attempts;
+                let reason = causes(&error);
+                println!("{}", json!({ "redis": "away", "attempts": attempts, "reason": reason }));
             }
         }
     }
 }
 
-/// Asks all servers at once for the master, and takes the first that leads to it.
-async fn find(servers: &Arc<Servers>) -> anyhow::Result<MultiplexedConnection> {
-    let mut asked = JoinSet::new();
+/// Tries all servers at once, and returns the first connection to the master.
+async fn find_master(servers: &Arc<Servers>) -> anyhow::Result<MultiplexedConnection> {
+    let mut attempts = JoinSet::new();
     for (host, port) in servers.at.clone() {
         let servers = Arc::clone(servers);
-        asked.spawn(async move {
-            let limit = Duration::from_millis(servers.connect_timeout);
-            let found = match &servers.service_name {
-                Some(name) => timeout(limit, by_sentinel(&servers, &host, port, name)).await,
-                None => timeout(limit, master(&servers, &host, port)).await,
-            };
-            found
-                .unwrap_or_else(|_| Err(anyhow!("no connection within {limit:?}")))
-                .with_context(|| format!("{host}:{port}"))
-        });
+        attempts.spawn(async move { try_server(&servers, &host, port).await });
     }
+
     let mut reasons = Vec::new();
-    while let Some(found) = asked.join_next().await {
-        match found? {
+    while let Some(attempt) = attempts.join_next().await {
+        match attempt? {
             Ok(connection) => return Ok(connection),
             Err(error) => reasons.push(causes(&error)),
         }
@@ -165,31 +164,55 @@ async fn find(servers: &Arc<Servers>) -> anyhow::Result<MultiplexedConnection> {
     bail!(reasons.join("; "))
 }
 
-/// The master that a Sentinel names.
-async fn by_sentinel(
+/// Tries to reach the master through one server of the connection string.
+async fn try_server(
     servers: &Servers,
     host: &str,
     port: u16,
-    name: &str,
 ) -> anyhow::Result<MultiplexedConnection> {
-    let mut sentinel = connect(servers, host, port, RedisConnectionInfo::default()).await?;
-    let named: Option<(String, u16)> = redis::cmd("SENTINEL")
-        .arg("get-master-addr-by-name")
-        .arg(name)
-        .query_async(&mut sentinel)
-        .await?;
-    let (host, port) = named.with_context(|| format!("it knows no master {name}"))?;
-    master(servers, &host, port).await.with_context(|| format!("it names {host}:{port}"))
+    let limit = Duration::from_millis(servers.connect_timeout);
+    let result = match &servers.service_name {
+        Some(name) => timeout(limit, connect_via_sentinel(servers, host, port, name)).await,
+        None => timeout(limit, connect_if_writable(servers, host, port)).await,
+    };
+    result
+        .unwrap_or_else(|_| Err(anyhow!("no connection within {limit:?}")))
+        .with_context(|| format!("{host}:{port}"))
 }
 
-/// A connection to that server if it takes writes.
-async fn master(servers: &Servers, host: &str, port: u16) -> anyhow::Result<MultiplexedConnection> {
+/// Asks a Sentinel for the address of the master, and connects to that address.
+async fn connect_via_sentinel(
+    servers: &Servers,
+    host: &str,
+    port: u16,
+    master_name: &str,
+) -> anyhow::Result<MultiplexedConnection> {
+    let mut sentinel = connect(servers, host, port, RedisConnectionInfo::default()).await?;
+    let address: Option<(String, u16)> = redis::cmd("SENTINEL")
+        .arg("get-master-addr-by-name")
+        .arg(master_name)
+        .query_async(&mut sentinel)
+        .await?;
+
+    let (master_host, master_port) =
+        address.with_context(|| format!("it knows no master {master_name}"))?;
+    connect_if_writable(servers, &master_host, master_port)
+        .await
+        .with_context(|| format!("it names {master_host}:{master_port}"))
+}
+
+/// Connects to a Redis, and fails unless it accepts writes.
+async fn connect_if_writable(
+    servers: &Servers,
+    host: &str,
+    port: u16,
+) -> anyhow::Result<MultiplexedConnection> {
     let login = match &servers.password {
         Some(password) => RedisConnectionInfo::default().set_password(password),
         None => RedisConnectionInfo::default(),
     };
     let mut connection = connect(servers, host, port, login).await?;
-    redis::cmd(PROBE[0]).arg(PROBE[1]).query_async::<()>(&mut connection).await?;
+    redis::cmd("UNLINK").arg(UNUSED_KEY).query_async::<()>(&mut connection).await?;
     Ok(connection)
 }
 
@@ -200,9 +223,8 @@ async fn connect(
     login: RedisConnectionInfo,
 ) -> anyhow::Result<MultiplexedConnection> {
     let server: ConnectionInfo = (host, port).into_connection_info()?.set_redis_settings(login);
-    let limit = |milliseconds| Some(Duration::from_millis(milliseconds));
-    let config =
-        AsyncConnectionConfig::new().set_connection_timeout(limit(servers.connect_timeout));
-    let config = config.set_response_timeout(limit(servers.sync_timeout));
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(Duration::from_millis(servers.connect_timeout)))
+        .set_response_timeout(Some(Duration::from_millis(servers.sync_timeout)));
     Ok(Client::open(server)?.get_multiplexed_async_connection_with_config(&config).await?)
 }

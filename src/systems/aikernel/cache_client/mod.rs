@@ -1,9 +1,10 @@
-//! Stands for the services that use AIKernel's cache: answers from Redis what it has, and from what
-//! lies behind the cache all else.
+//! An example server that stands in for the services that use AIKernel's cache.
 //!
-//! It reads the document's own `appsettings.json`, and each value there that is not the document's
-//! makes it wrong as it would make any client. One setting of its own does so on purpose:
-//! `INVALIDATION=never`.
+//! It answers requests from Redis, and from a generated catalogue on a cache miss.
+//!
+//! It reads the `appsettings.json` that the system's document defines. A value there that differs
+//! from the document makes it misbehave as any real client would. One setting of its own makes it
+//! faulty on purpose: `INVALIDATION=never`.
 
 mod cache;
 mod catalogue;
@@ -18,14 +19,19 @@ mod workload;
 
 use std::sync::Arc;
 
-/// Answers until it may not go on without Redis.
+/// Serves the HTTP API and runs the background tasks. Fails if Redis is unreachable at startup and
+/// the settings say to abort in that case.
 pub(super) async fn serve() -> anyhow::Result<()> {
     let settings = settings::Settings::read()?;
     let port = settings.http_port;
     let cache = Arc::new(cache::Cache::new(settings));
+    let routes = web::routes(Arc::clone(&cache));
+
     tokio::select! {
-        served = crate::plan::example_server::answer(port, web::routes(Arc::clone(&cache))) => served,
-        refused = cache.master.stay_connected() => Err(refused.context("there is no Redis, and abortConnect is true")),
+        result = crate::plan::example_server::answer(port, routes) => result,
+        error = cache.master.stay_connected() => {
+            Err(error.context("there is no Redis, and abortConnect is true"))
+        }
         () = cache.invalidations.deliver(&cache.master) => Ok(()),
         () = cache.statistics.publish() => Ok(()),
     }

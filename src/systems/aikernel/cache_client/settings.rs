@@ -1,4 +1,6 @@
-//! What the document's `appsettings.json` and the environment ask for.
+//! Reads the settings of the cache client from `appsettings.json` and environment variables.
+//!
+//! The system's document defines the layout of that file.
 
 use super::{catalogue::Kind, connection_string::Servers};
 use crate::plan::example_server::variable;
@@ -6,25 +8,24 @@ use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use std::fs;
 
-/// The settings of this client.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// Where Redis is, and how patiently it is asked.
+    /// The Redis servers and how to connect to them.
     pub(crate) servers: Servers,
-    /// How long things are kept, and from which length on they are compressed.
+    /// The TTLs of cached items and the threshold for compression.
     pub(crate) defaults: Defaults,
-    /// The figures of hits and misses.
+    /// Whether and how hits and misses are published.
     pub(crate) metrics: Metrics,
-    /// `INVALIDATION`: whether it takes out of the cache what has changed.
+    /// `INVALIDATION`: whether the client deletes changed items from the cache.
     pub(crate) invalidation: bool,
-    /// `HTTP_PORT`.
+    /// `HTTP_PORT`: the port of the HTTP API.
     pub(crate) http_port: u16,
 }
 
-/// The file; a service has other sections too.
+/// The top level of `appsettings.json`. A real service has other sections too, which are ignored.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct File {
+struct AppSettings {
     caching: Caching,
 }
 
@@ -36,7 +37,7 @@ struct Caching {
     metrics: Metrics,
 }
 
-/// `Caching.Defaults`.
+/// The section `Caching.Defaults`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub(crate) struct Defaults {
@@ -50,7 +51,7 @@ pub(crate) struct Defaults {
 }
 
 impl Defaults {
-    /// How many seconds a thing of that kind is kept.
+    /// Returns the TTL of this kind of item, in seconds.
     pub(crate) fn time_to_live(&self, kind: Kind) -> u64 {
         match kind {
             Kind::Resource => self.resource_cache_ttl_seconds,
@@ -61,52 +62,50 @@ impl Defaults {
         }
     }
 
-    /// Whether a value of so many bytes is compressed.
+    /// Whether a value of this size is compressed.
     pub(crate) fn compresses(&self, bytes: usize) -> bool {
         self.enable_compression && bytes > self.compression_threshold_bytes
     }
 }
 
-/// `Caching.Metrics`.
+/// The section `Caching.Metrics`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub(crate) struct Metrics {
     pub(crate) enabled: bool,
     pub(crate) publish_interval_seconds: u64,
-    /// Hits and misses by kind.
+    /// Whether hits and misses are reported for each kind of item.
     pub(crate) enable_detailed_metrics: bool,
 }
 
 impl Settings {
-    /// Reads them all.
+    /// Reads and validates the file that `APPSETTINGS` names, and the other variables.
     pub(crate) fn read() -> anyhow::Result<Self> {
         let path = variable("APPSETTINGS", "/app/appsettings.json");
         let text = fs::read_to_string(&path).with_context(|| format!("{path} cannot be read"))?;
-        let File { caching: Caching { redis: mut servers, defaults, metrics } } =
-            serde_json::from_str(&text)
-                .with_context(|| format!("{path} is not as the document has it"))?;
+        let file: AppSettings = serde_json::from_str(&text)
+            .with_context(|| format!("{path} is not as the document has it"))?;
+        let Caching { redis: mut servers, defaults, metrics } = file.caching;
         if metrics.publish_interval_seconds == 0 {
             bail!("{path}: PublishIntervalSeconds is 0");
         }
-        // The variable takes the string's place: nobody writes a password into a file that others
-        // read.
+
+        // The variable overrides the file, because a password does not belong in a file that others
+        // can read.
         let connection_string = variable("REDIS_CONNECTION_STRING", &servers.connection_string);
         servers.take(&connection_string)?;
-        Ok(Self {
-            servers,
-            defaults,
-            metrics,
-            invalidation: match variable("INVALIDATION", "lasting").as_str() {
-                "never" => false,
-                "lasting" => true,
-                other => bail!("INVALIDATION is {other:?}; it must be never or lasting"),
-            },
-            http_port: parsed("HTTP_PORT", "8080")?,
-        })
+
+        let invalidation = match variable("INVALIDATION", "lasting").as_str() {
+            "never" => false,
+            "lasting" => true,
+            other => bail!("INVALIDATION is {other:?}; it must be never or lasting"),
+        };
+        let http_port = parse_variable("HTTP_PORT", "8080")?;
+        Ok(Self { servers, defaults, metrics, invalidation, http_port })
     }
 }
 
-fn parsed<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
+fn parse_variable<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
     name: &str,
     default: &str,
 ) -> anyhow::Result<T> {

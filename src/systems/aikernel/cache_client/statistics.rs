@@ -1,11 +1,13 @@
-//! Hits and misses, as Prometheus sees them: what was counted until they were last published.
+//! Counts cache hits and misses, and renders them as Prometheus metrics.
+//!
+//! The metrics do not show the live counters. They show a copy that is published every
+//! `PublishIntervalSeconds`.
 
 use super::{
     catalogue::{Kind, since_epoch},
     settings::Metrics,
 };
 use std::{
-    array::from_fn,
     fmt::Write as _,
     sync::{
         Mutex, PoisonError,
@@ -15,74 +17,97 @@ use std::{
 };
 use tokio::time::interval;
 
-/// Hits and misses of each kind.
-type Counts = [[u64; 2]; Kind::NAMES.len()];
+/// The positions of the two counters that each kind of item has.
+const HITS: usize = 0;
+const MISSES: usize = 1;
 
-/// The counters and their metrics.
+/// Indexed by the kind of item, and then by [`HITS`] or [`MISSES`].
+type CountsByKind = [[u64; 2]; Kind::NAMES.len()];
+
+/// The live counters of hits and misses, and their last published copy.
 pub(crate) struct Statistics {
     settings: Metrics,
-    counted: [[AtomicU64; 2]; Kind::NAMES.len()],
-    published: Mutex<Published>,
+    /// Indexed like [`CountsByKind`].
+    counters: [[AtomicU64; 2]; Kind::NAMES.len()],
+    published: Mutex<PublishedCounts>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Published {
+struct PublishedCounts {
+    /// The time of publication, since the Unix epoch.
     at: Duration,
-    counts: Counts,
+    counts: CountsByKind,
 }
 
 impl Statistics {
-    /// Nothing is counted yet.
     pub(crate) fn new(settings: Metrics) -> Self {
-        Self { settings, counted: Default::default(), published: Mutex::default() }
+        Self { settings, counters: Default::default(), published: Mutex::default() }
     }
 
-    /// A client asked for a thing of that kind.
-    pub(crate) fn count(&self, kind: Kind, hit: bool) {
-        self.counted[kind as usize][usize::from(!hit)].fetch_add(1, Ordering::Relaxed);
+    /// Counts one request for an item of this kind.
+    pub(crate) fn count(&self, kind: Kind, is_hit: bool) {
+        let outcome = if is_hit { HITS } else { MISSES };
+        self.counters[kind as usize][outcome].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Publishes what was counted, at once and then as often as the settings say.
+    /// Publishes the counters at once and then at the configured interval. Never returns.
     pub(crate) async fn publish(&self) {
         let mut tick = interval(Duration::from_secs(self.settings.publish_interval_seconds));
         loop {
             tick.tick().await;
-            let counts =
-                from_fn(|kind| from_fn(|which| self.counted[kind][which].load(Ordering::Relaxed)));
+            let counts = self.read_counters();
             *self.published.lock().unwrap_or_else(PoisonError::into_inner) =
-                Published { at: since_epoch(), counts };
+                PublishedCounts { at: since_epoch(), counts };
         }
     }
 
-    /// What Prometheus reads; `None` where the settings want no metrics.
+    fn read_counters(&self) -> CountsByKind {
+        self.counters
+            .each_ref()
+            .map(|[hits, misses]| [hits.load(Ordering::Relaxed), misses.load(Ordering::Relaxed)])
+    }
+
+    /// Returns the body of `GET /metrics`, or `None` if metrics are turned off.
     pub(crate) fn metrics(&self) -> Option<String> {
         let published = *self.published.lock().unwrap_or_else(PoisonError::into_inner);
-        self.settings.enabled.then(|| text(&published, self.settings.enable_detailed_metrics))
+        if !self.settings.enabled {
+            return None;
+        }
+        Some(render_metrics(&published, self.settings.enable_detailed_metrics))
     }
 }
 
-fn text(Published { at, counts }: &Published, detailed: bool) -> String {
-    let all = |which: usize| counts.iter().map(|kind| kind[which]).sum::<u64>();
-    // Not a number as long as nobody has asked for anything.
-    let rate = all(0) as f64 / (all(0) + all(1)) as f64;
+/// Renders the counts in the text format of Prometheus. With `by_kind`, each counter has one series
+/// for each kind of item.
+fn render_metrics(published: &PublishedCounts, by_kind: bool) -> String {
+    let hits = total(&published.counts, HITS);
+    let misses = total(&published.counts, MISSES);
+    // The rate is NaN until the first request.
+    let rate = hits as f64 / (hits + misses) as f64;
     let mut text =
         format!("# TYPE aikernel_cache_hit_rate gauge\naikernel_cache_hit_rate {rate}\n");
-    for (which, name) in
-        ["aikernel_cache_hits_total", "aikernel_cache_misses_total"].into_iter().enumerate()
-    {
+
+    let counters = [("aikernel_cache_hits_total", HITS), ("aikernel_cache_misses_total", MISSES)];
+    for (name, outcome) in counters {
         text.push_str(&format!("# TYPE {name} counter\n"));
-        if detailed {
-            for (kind, counts) in Kind::NAMES.into_iter().zip(counts) {
-                text.push_str(&format!("{name}{{kind=\"{kind}\"}} {}\n", counts[which]));
+        if by_kind {
+            for (kind, counts) in Kind::NAMES.into_iter().zip(&published.counts) {
+                text.push_str(&format!("{name}{{kind=\"{kind}\"}} {}\n", counts[outcome]));
             }
         } else {
-            text.push_str(&format!("{name} {}\n", all(which)));
+            text.push_str(&format!("{name} {}\n", total(&published.counts, outcome)));
         }
     }
-    let published = "aikernel_cache_published_timestamp_seconds";
-    let written = write!(text, "# TYPE {published} gauge\n{published} {}\n", at.as_secs_f64());
-    written.expect("a string takes what is written to it");
+
+    let name = "aikernel_cache_published_timestamp_seconds";
+    write!(text, "# TYPE {name} gauge\n{name} {}\n", published.at.as_secs_f64())
+        .expect("a string takes what is written to it");
     text
+}
+
+/// Sums the [`HITS`] or the [`MISSES`] of all kinds.
+fn total(counts: &CountsByKind, outcome: usize) -> u64 {
+    counts.iter().map(|of_kind| of_kind[outcome]).sum()
 }
 
 #[cfg(test)]
@@ -91,16 +116,16 @@ mod tests {
 
     #[test]
     fn totals_are_reported_by_kind_where_details_are_wanted() {
-        let mut counts = Counts::default();
+        let mut counts = CountsByKind::default();
         counts[Kind::Search as usize] = [3, 1];
-        let published = Published { at: Duration::from_millis(1500), counts };
-        let detailed = text(&published, true);
+        let published = PublishedCounts { at: Duration::from_millis(1500), counts };
+        let detailed = render_metrics(&published, true);
         assert!(
             detailed.contains("aikernel_cache_hit_rate 0.75\n")
                 && detailed.contains("hits_total{kind=\"search\"} 3\n"),
             "{detailed}"
         );
-        let brief = text(&published, false);
+        let brief = render_metrics(&published, false);
         assert!(
             brief.contains("aikernel_cache_misses_total 1\n")
                 && brief.contains("timestamp_seconds 1.5\n"),

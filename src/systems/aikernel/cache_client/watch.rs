@@ -1,5 +1,8 @@
-//! How soon each client sees what has changed: some things change all the time, each by the hand of
-//! one client, and all clients read them.
+//! Measures how soon this client sees changes to cached items.
+//!
+//! A few items of the catalogue change all the time. Each of them is owned by one client, which
+//! invalidates it after every change. All clients keep reading all of them, and record when they
+//! see each new version.
 
 use super::{
     cache::Cache,
@@ -9,125 +12,155 @@ use super::{
 use crate::plan::example_server::every;
 use serde_json::{Value, json};
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::time::interval;
 
-/// How many things change.
-const THINGS: u64 = 20;
-/// How often each is read. What is measured can be too long by as much.
-const READ: Duration = Duration::from_millis(20);
-/// How soon the client that changes a thing knows that it has.
-const NOTICED: Duration = Duration::from_millis(2);
+const WATCHED_ITEM_COUNT: u64 = 20;
+/// How often each item is read. A measured latency can be too long by this much.
+const READ_INTERVAL: Duration = Duration::from_millis(20);
+/// How often the owner of an item checks whether it has changed.
+const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What this client has seen so far.
+/// The measurements of this client, shared by the reading task and `GET /watch`.
 #[derive(Debug, Default)]
-pub(crate) struct Watch(Mutex<Seen>);
+pub(crate) struct Watch(Mutex<ChangeObservations>);
 
 #[derive(Debug, Default)]
-struct Seen {
+struct ChangeObservations {
     reads: u64,
+    /// The reads that the cache answered.
     hits: u64,
-    changes: Vec<Change>,
+    changes: Vec<VersionChange>,
     /// The longest time from a change to a request that the cache answered with an older version.
     stale: Duration,
 }
 
-/// One thing became another version.
+/// The change of an item to a new version.
 #[derive(Clone, Copy, Debug)]
-struct Change {
-    thing: Thing,
+struct VersionChange {
+    item: Thing,
     version: u128,
-    /// From the change to the first answer after which no older one came; `None` as long as there
-    /// is none.
-    seen: Option<Duration>,
+    /// The time from the change to the first up-to-date answer that no outdated one has followed.
+    /// `None` until there is such an answer.
+    seen_after: Option<Duration>,
 }
 
-impl Seen {
-    /// Records an answer that came `now`.
-    fn read(&mut self, thing: Thing, version: u128, hit: bool, asked: Duration, now: Duration) {
+struct WatchedItem {
+    item: Thing,
+    /// The newest version that the task has handled.
+    known_version: u128,
+}
+
+impl VersionChange {
+    /// Returns how long the change took to be seen, or its age if it has not been seen yet.
+    fn latency(&self, now: Duration) -> Duration {
+        self.seen_after.unwrap_or_else(|| now.saturating_sub(self.item.began(self.version)))
+    }
+}
+
+impl ChangeObservations {
+    /// Records that a read of `item` returned `version`. Both times are since the Unix epoch.
+    fn record_read(
+        &mut self,
+        item: Thing,
+        version: u128,
+        is_hit: bool,
+        requested_at: Duration,
+        answered_at: Duration,
+    ) {
         self.reads += 1;
-        self.hits += u64::from(hit);
-        for change in self.changes.iter_mut().filter(|change| change.thing == thing) {
-            let changed = thing.began(change.version);
-            let is_old = version < change.version;
-            change.seen =
-                if is_old { None } else { change.seen.or(Some(now.saturating_sub(changed))) };
-            if is_old && hit {
-                self.stale = self.stale.max(asked.saturating_sub(changed));
+        self.hits += u64::from(is_hit);
+
+        for change in self.changes.iter_mut().filter(|change| change.item == item) {
+            let changed_at = item.began(change.version);
+            let is_outdated = version < change.version;
+            if is_outdated {
+                change.seen_after = None;
+                if is_hit {
+                    self.stale = self.stale.max(requested_at.saturating_sub(changed_at));
+                }
+            } else if change.seen_after.is_none() {
+                change.seen_after = Some(answered_at.saturating_sub(changed_at));
             }
         }
     }
 }
 
 impl Watch {
-    fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
+    fn lock(&self) -> MutexGuard<'_, ChangeObservations> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What was seen until now: how often this client read one of the things, how often the cache
-    /// answered, and how long it took from each change until it was seen; until now for one that
-    /// was not. `stale_ms` is how long the cache kept an old version.
+    /// Returns the body of `GET /watch`: the numbers of reads and hits, the latency of each change,
+    /// and the longest time for which the cache served an old version.
     pub(crate) fn snapshot(&self) -> Value {
-        let (seen, now) = (self.seen(), since_epoch());
-        let latency = |change: &Change| {
-            change.seen.unwrap_or_else(|| now.saturating_sub(change.thing.began(change.version)))
-        };
+        let observations = self.lock();
+        let now = since_epoch();
         let latencies: Vec<u128> =
-            seen.changes.iter().map(|change| latency(change).as_millis()).collect();
-        json!({ "reads": seen.reads, "hits": seen.hits, "latencies_ms": latencies, "stale_ms": seen.stale.as_millis() })
+            observations.changes.iter().map(|change| change.latency(now).as_millis()).collect();
+
+        json!({
+            "reads": observations.reads,
+            "hits": observations.hits,
+            "latencies_ms": latencies,
+            "stale_ms": observations.stale.as_millis(),
+        })
     }
 }
 
-fn things() -> impl Iterator<Item = Thing> {
-    (CHANGING..CHANGING + THINGS).map(|id| Thing { kind: Kind::Relationship, id })
+fn changing_items() -> impl Iterator<Item = Thing> {
+    (CHANGING..CHANGING + WATCHED_ITEM_COUNT).map(|id| Thing { kind: Kind::Relationship, id })
 }
 
-/// Notifies the cache of each change that this client makes.
-pub(crate) async fn change(cache: Arc<Cache>, part: Part) {
-    // Others may have begun before, and of what has changed since they know nothing: so none of the
-    // versions is known.
-    let mut own: Vec<(Thing, u128)> = things()
-        .map(|thing| (thing, 0))
-        .filter(|(thing, _)| thing.id % part.of == part.number)
+/// Invalidates each item that this client owns whenever it gets a new version. Never returns.
+pub(crate) async fn change(cache: Arc<Cache>, share: Part) {
+    // Other clients may have started earlier and cached versions that are outdated by now. Starting
+    // from version 0 invalidates every item once.
+    let mut owned_items: Vec<WatchedItem> = changing_items()
+        .filter(|item| item.id % share.of == share.number)
+        .map(|item| WatchedItem { item, known_version: 0 })
         .collect();
-    let mut tick = interval(NOTICED);
+
+    let mut tick = interval(CHANGE_CHECK_INTERVAL);
     loop {
         tick.tick().await;
-        for (thing, known) in &mut own {
-            let version = thing.version(since_epoch());
-            if version != *known {
-                *known = version;
-                cache.changed(*thing);
+        for owned in &mut owned_items {
+            let version = owned.item.version(since_epoch());
+            if version != owned.known_version {
+                owned.known_version = version;
+                cache.changed(owned.item);
             }
         }
     }
 }
 
-/// Reads all things repeatedly.
+/// Keeps reading all changing items through the cache, and records the answers. Never returns.
 pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
-    let mut all: Vec<(Thing, u128)> =
-        things().map(|thing| (thing, thing.version(since_epoch()))).collect();
-    let mut tick = every(READ);
+    let mut watched_items: Vec<WatchedItem> = changing_items()
+        .map(|item| WatchedItem { item, known_version: item.version(since_epoch()) })
+        .collect();
+
+    let mut tick = every(READ_INTERVAL);
     loop {
         tick.tick().await;
-        for (thing, known) in &mut all {
-            let asked = since_epoch();
-            let answer = cache.get(*thing).await;
-            let now = since_epoch();
-            let mut seen = watch.seen();
-            let newer = *known + 1..=thing.version(now);
-            seen.changes.extend(newer.map(|version| Change { thing: *thing, version, seen: None }));
-            *known = thing.version(now);
-            // A text without a version is nothing new.
-            seen.read(
-                *thing,
-                version_of(&answer.text).unwrap_or_default(),
-                answer.from_cache,
-                asked,
-                now,
-            );
+        for watched in &mut watched_items {
+            let item = watched.item;
+            let requested_at = since_epoch();
+            let answer = cache.get(item).await;
+            let answered_at = since_epoch();
+
+            let mut observations = watch.lock();
+            let current_version = item.version(answered_at);
+            for version in watched.known_version + 1..=current_version {
+                observations.changes.push(VersionChange { item, version, seen_after: None });
+            }
+            watched.known_version = current_version;
+
+            // A text without a version counts as outdated.
+            let version = version_of(&answer.text).unwrap_or_default();
+            observations.record_read(item, version, answer.from_cache, requested_at, answered_at);
         }
     }
 }
@@ -139,12 +172,13 @@ mod tests {
     #[test]
     fn an_old_answer_after_a_new_one_counts() {
         let thing = Thing { kind: Kind::Relationship, id: CHANGING };
-        let change = Change { thing, version: 5, seen: None };
-        let mut seen = Seen { changes: vec![change], ..Seen::default() };
+        let change = VersionChange { item: thing, version: 5, seen_after: None };
+        let mut seen =
+            ChangeObservations { changes: vec![change], ..ChangeObservations::default() };
         let after = |milliseconds| thing.began(5) + Duration::from_millis(milliseconds);
         let mut latency = |version, milliseconds| {
-            seen.read(thing, version, true, after(milliseconds), after(milliseconds));
-            seen.changes[0].seen.map(|latency| latency.as_millis())
+            seen.record_read(thing, version, true, after(milliseconds), after(milliseconds));
+            seen.changes[0].seen_after.map(|latency| latency.as_millis())
         };
         assert_eq!((latency(4, 10), latency(5, 20), latency(6, 30)), (None, Some(20), Some(20)));
         assert_eq!((latency(4, 40), latency(5, 50)), (None, Some(50)));
@@ -154,11 +188,13 @@ mod tests {
     #[test]
     fn a_slow_answer_does_not_make_the_cache_stale() {
         let thing = Thing { kind: Kind::Relationship, id: CHANGING };
-        let mut seen =
-            Seen { changes: vec![Change { thing, version: 5, seen: None }], ..Seen::default() };
+        let mut seen = ChangeObservations {
+            changes: vec![VersionChange { item: thing, version: 5, seen_after: None }],
+            ..ChangeObservations::default()
+        };
         let after = |seconds| thing.began(5) + Duration::from_secs(seconds);
-        seen.read(thing, 4, true, after(1), after(6));
-        seen.read(thing, 4, false, after(6), after(7));
+        seen.record_read(thing, 4, true, after(1), after(6));
+        seen.record_read(thing, 4, false, after(6), after(7));
         assert_eq!(seen.stale, Duration::from_secs(1));
     }
 }

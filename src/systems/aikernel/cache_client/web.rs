@@ -1,5 +1,7 @@
-//! The client's HTTP interface: what a service would answer, what Prometheus reads, and what lets
-//! scenarios put it to work.
+//! The HTTP API of the cache client.
+//!
+//! `/things` stands for the endpoints of a real service, and `/metrics` is for Prometheus. The
+//! steps use `/redis`, `/workload` and `/watch` to inspect the client and to put it under load.
 
 use super::{
     cache::{Answer, Cache},
@@ -18,86 +20,96 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Instant};
 
-/// What the routes know.
+/// The state that all handlers share.
 #[derive(Clone)]
-struct Service {
+struct WebState {
     cache: Arc<Cache>,
     watch: Arc<Watch>,
 }
 
-/// The way to Redis as it is reported.
+/// The body of `GET /redis`.
 #[derive(Debug, Serialize)]
-struct Redis {
-    /// Whether answers come from there now.
+struct RedisReport {
+    /// Whether items are currently read from Redis.
     is_used: bool,
     #[serde(flatten)]
     attempts: master::Attempts,
 }
 
-/// The routes.
 pub(crate) fn routes(cache: Arc<Cache>) -> Router {
     Router::new()
-        // Ready without Redis: the answers then come from behind the cache.
+        // The client is healthy even without Redis: it then answers from the catalogue.
         .route("/healthz", get(async || "alive"))
-        .route("/metrics", get(metrics))
-        .route("/redis", get(redis))
-        .route("/things/{kind}/{id}", get(thing))
-        .route("/workload/fill/{number}/{of}", post(fill))
-        .route("/workload/ask/{number}/{of}", post(ask))
-        .route("/watch/{number}/{of}", post(begin_to_watch))
-        .route("/watch", get(watched))
-        .with_state(Service { cache, watch: Arc::default() })
+        .route("/metrics", get(get_metrics))
+        .route("/redis", get(get_redis_report))
+        .route("/things/{kind}/{id}", get(get_item))
+        .route("/workload/fill/{number}/{of}", post(run_fill_workload))
+        .route("/workload/ask/{number}/{of}", post(run_read_workload))
+        .route("/watch/{number}/{of}", post(start_watch))
+        .route("/watch", get(get_watch_report))
+        .with_state(WebState { cache, watch: Arc::default() })
 }
 
-async fn metrics(State(Service { cache, .. }): State<Service>) -> Result<String, StatusCode> {
-    cache.statistics.metrics().ok_or(StatusCode::NOT_FOUND)
+async fn get_metrics(State(state): State<WebState>) -> Result<String, StatusCode> {
+    state.cache.statistics.metrics().ok_or(StatusCode::NOT_FOUND)
 }
 
-async fn redis(State(Service { cache, .. }): State<Service>) -> Json<Redis> {
-    Json(Redis { is_used: cache.is_used(), attempts: cache.master.snapshot() })
+async fn get_redis_report(State(state): State<WebState>) -> Json<RedisReport> {
+    Json(RedisReport { is_used: state.cache.is_used(), attempts: state.cache.master.snapshot() })
 }
 
-/// A thing, and its key in Redis.
-async fn thing(
-    State(Service { cache, .. }): State<Service>,
+/// Reads an item through the cache. The response also has its Redis key and the time taken.
+async fn get_item(
+    State(state): State<WebState>,
     Path((kind, id)): Path<(Kind, u64)>,
 ) -> Json<Value> {
-    let (thing, began) = (Thing { kind, id }, Instant::now());
-    let Answer { text, from_cache } = cache.get(thing).await;
-    Json(
-        json!({ "key": cache.key(thing), "text": text, "from_cache": from_cache, "took_ms": began.elapsed().as_millis() }),
-    )
+    let item = Thing { kind, id };
+    let began = Instant::now();
+    let Answer { text, from_cache } = state.cache.get(item).await;
+
+    Json(json!({
+        "key": state.cache.key(item),
+        "text": text,
+        "from_cache": from_cache,
+        "took_ms": began.elapsed().as_millis(),
+    }))
 }
 
-/// The part of the work that the path names.
-fn part((number, of): (u64, u64)) -> Result<Part, StatusCode> {
-    if number < of { Ok(Part { number, of }) } else { Err(StatusCode::BAD_REQUEST) }
+/// Validates the `{number}/{of}` of a path, which assigns this client its share of the work.
+fn work_share(client_index: u64, client_count: u64) -> Result<Part, StatusCode> {
+    if client_index < client_count {
+        Ok(Part { number: client_index, of: client_count })
+    } else {
+        Err(StatusCode::BAD_REQUEST)
+    }
 }
 
-async fn fill(
-    State(Service { cache, .. }): State<Service>,
-    Path(path): Path<(u64, u64)>,
+async fn run_fill_workload(
+    State(state): State<WebState>,
+    Path((index, count)): Path<(u64, u64)>,
 ) -> Result<Json<Tally>, StatusCode> {
-    Ok(Json(workload::fill(&cache, part(path)?).await))
+    let share = work_share(index, count)?;
+    Ok(Json(workload::fill(&state.cache, share).await))
 }
 
-async fn ask(
-    State(Service { cache, .. }): State<Service>,
-    Path(path): Path<(u64, u64)>,
+async fn run_read_workload(
+    State(state): State<WebState>,
+    Path((index, count)): Path<(u64, u64)>,
 ) -> Result<Json<Tally>, StatusCode> {
-    Ok(Json(workload::ask(&cache, part(path)?).await))
+    let share = work_share(index, count)?;
+    Ok(Json(workload::ask(&state.cache, share).await))
 }
 
-async fn begin_to_watch(
-    State(Service { cache, watch }): State<Service>,
-    Path(path): Path<(u64, u64)>,
+async fn start_watch(
+    State(state): State<WebState>,
+    Path((index, count)): Path<(u64, u64)>,
 ) -> Result<StatusCode, StatusCode> {
-    let part = part(path)?;
-    tokio::spawn(watch::change(Arc::clone(&cache), part));
-    tokio::spawn(watch::read(cache, watch));
+    let share = work_share(index, count)?;
+    tokio::spawn(watch::change(Arc::clone(&state.cache), share));
+    tokio::spawn(watch::read(state.cache, state.watch));
     Ok(StatusCode::ACCEPTED)
 }
 
-async fn watched(State(Service { watch, .. }): State<Service>) -> Json<Value> {
-    Json(watch.snapshot())
+async fn get_watch_report(State(state): State<WebState>) -> Json<Value> {
+    Json(state.watch.snapshot())
 }

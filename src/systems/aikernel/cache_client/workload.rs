@@ -1,5 +1,7 @@
-//! What is asked of the cache to learn how often it has the answer. These numbers were written down
-//! before anything was measured.
+//! Generates the load under which the hit rate of the cache is measured.
+//!
+//! The clients first fill the cache, and then request resources, some far more often than others.
+//! The constants below were chosen before anything was measured.
 
 use super::{
     cache::Cache,
@@ -12,138 +14,176 @@ use std::{
 };
 use tokio::{task::JoinSet, time::interval};
 
-/// Resources that are asked for, the most popular one first. With their texts of 100 to 12,800
-/// bytes, half of them compressed, they need half as much memory again as the feature gives Redis.
+/// The number of resources. Their texts have 100 to 12,800 bytes, and half of them are compressed.
+/// Together they need 1.5 times the memory that the feature file gives Redis.
 const RESOURCES: u64 = 20_000;
-/// How unevenly: the exponent of Zipf's law that YCSB, the usual benchmark of such stores, has for
-/// its requests.
+/// The exponent of the Zipf distribution of requests. YCSB, the usual benchmark for key-value
+/// stores, uses the same.
 const SKEW: f64 = 0.99;
-/// Of all clients together.
+/// The number of requests of all clients together.
 const REQUESTS: u64 = 30_000;
-/// Where the sequence of requests begins.
+/// The seed of the pseudo-random sequences.
 const SEED: u64 = 24;
-/// Each client asks so many things at once, and each of them again after so long: a thousand
-/// requests a second.
-const AT_ONCE: u64 = 4;
-const AGAIN: Duration = Duration::from_millis(4);
+const TASKS_PER_CLIENT: u64 = 4;
+/// The time between two requests of a task. With four tasks, a client makes 1000 requests a second.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(4);
 
-/// One client among several that share the work.
+/// One client's share of work that several clients do together.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Part {
+    /// The index of this client, from 0.
     pub(crate) number: u64,
+    /// The number of clients.
     pub(crate) of: u64,
 }
 
-/// What became of a part of the work.
+/// The result of one client's share of a workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Tally {
-    /// Resources that there are.
+    /// The number of resources in the whole workload.
     resources: u64,
-    /// Writes that Redis took, or requests that the cache could answer.
+    /// The writes that Redis accepted, or the reads that were cache hits.
     done: u64,
-    /// Those that it did not.
+    /// The writes that failed, or the reads that were cache misses.
     not: u64,
     took_ms: u64,
 }
 
-/// Does a share of the work in several tasks; `one` does a single piece and returns whether the
-/// cache did its part.
-async fn share<F, W>(cache: &Arc<Cache>, one: F) -> Tally
+/// The result of one task. A read succeeds if it is a cache hit.
+#[derive(Default)]
+struct TaskCounts {
+    succeeded: u64,
+    failed: u64,
+}
+
+/// Writes this client's share of the resources to the cache.
+///
+/// The least recently used resource comes first, so the cache ends up as if it had been in use for
+/// a long time.
+pub(crate) async fn fill(cache: &Arc<Cache>, share: Part) -> Tally {
+    let ids = Arc::new(Popularity::new().by_last_use());
+    run_tasks(|task| write_resources(Arc::clone(cache), Arc::clone(&ids), share, task)).await
+}
+
+/// Makes this client's share of the requests, choosing resources by their popularity.
+pub(crate) async fn ask(cache: &Arc<Cache>, share: Part) -> Tally {
+    let popularity = Arc::new(Popularity::new());
+    run_tasks(|task| read_resources(Arc::clone(cache), Arc::clone(&popularity), share, task)).await
+}
+
+/// Runs this client's tasks concurrently and adds up their counts. `new_task` is given the index of
+/// each task.
+async fn run_tasks<Task>(new_task: impl Fn(u64) -> Task) -> Tally
 where
-    F: Fn(Arc<Cache>, u64) -> W,
-    W: Future<Output = (u64, u64)> + Send + 'static,
+    Task: Future<Output = TaskCounts> + Send + 'static,
 {
     let began = Instant::now();
     let mut tasks = JoinSet::new();
-    for task in 0..AT_ONCE {
-        tasks.spawn(one(Arc::clone(cache), task));
+    for index in 0..TASKS_PER_CLIENT {
+        tasks.spawn(new_task(index));
     }
+
     let mut tally = Tally { resources: RESOURCES, ..Tally::default() };
-    for (done, not) in tasks.join_all().await {
-        tally.done += done;
-        tally.not += not;
+    for counts in tasks.join_all().await {
+        tally.done += counts.succeeded;
+        tally.not += counts.failed;
     }
     tally.took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     tally
 }
 
-/// Puts every resource into the cache once, in the order in which each would last have been asked
-/// for, had it been in use for ever.
-pub(crate) async fn fill(cache: &Arc<Cache>, part: Part) -> Tally {
-    let order = Arc::new(Popularity::new().by_last_use());
-    share(cache, |cache, task| {
-        let order = Arc::clone(&order);
-        async move {
-            let (mut taken, mut refused) = (0, 0);
-            let every = usize::try_from(part.of * AT_ONCE).unwrap_or(usize::MAX);
-            let first = usize::try_from(part.number * AT_ONCE + task).unwrap_or(usize::MAX);
-            for &id in order.iter().skip(first).step_by(every) {
-                match cache.put(Thing { kind: Kind::Resource, id }).await.1 {
-                    Ok(()) => taken += 1,
-                    Err(_) => refused += 1,
-                }
-            }
-            (taken, refused)
+/// Writes one task's share of `ids`. The tasks of all clients take the ids in turn.
+async fn write_resources(
+    cache: Arc<Cache>,
+    ids: Arc<Vec<u64>>,
+    share: Part,
+    task: u64,
+) -> TaskCounts {
+    let stride = usize::try_from(share.of * TASKS_PER_CLIENT).unwrap_or(usize::MAX);
+    let first = usize::try_from(share.number * TASKS_PER_CLIENT + task).unwrap_or(usize::MAX);
+
+    let mut counts = TaskCounts::default();
+    for &id in ids.iter().skip(first).step_by(stride) {
+        let item = Thing { kind: Kind::Resource, id };
+        let text = item.load();
+        match cache.store(item, &text).await {
+            Ok(()) => counts.succeeded += 1,
+            Err(_) => counts.failed += 1,
         }
-    })
-    .await
+    }
+    counts
 }
 
-/// Asks for resources by their popularity.
-pub(crate) async fn ask(cache: &Arc<Cache>, part: Part) -> Tally {
-    let popularity = Arc::new(Popularity::new());
-    share(cache, |cache, task| {
-        let popularity = Arc::clone(&popularity);
-        async move {
-            let mut tick = interval(AGAIN);
-            let (mut hits, mut misses) = (0, 0);
-            let mut state = mixed(SEED + part.number * AT_ONCE + task);
-            for _ in 0..REQUESTS / part.of / AT_ONCE {
-                tick.tick().await;
-                state = mixed(state);
-                let answer =
-                    cache.get(Thing { kind: Kind::Resource, id: popularity.pick(state) }).await;
-                *(if answer.from_cache { &mut hits } else { &mut misses }) += 1;
-            }
-            (hits, misses)
+/// Makes one task's share of the requests, at a steady rate.
+async fn read_resources(
+    cache: Arc<Cache>,
+    popularity: Arc<Popularity>,
+    share: Part,
+    task: u64,
+) -> TaskCounts {
+    let mut tick = interval(REQUEST_INTERVAL);
+    let mut random = mixed(SEED + share.number * TASKS_PER_CLIENT + task);
+    let request_count = REQUESTS / share.of / TASKS_PER_CLIENT;
+
+    let mut counts = TaskCounts::default();
+    for _ in 0..request_count {
+        tick.tick().await;
+        random = mixed(random);
+        let item = Thing { kind: Kind::Resource, id: popularity.pick(random) };
+        if cache.get(item).await.from_cache {
+            counts.succeeded += 1;
+        } else {
+            counts.failed += 1;
         }
-    })
-    .await
+    }
+    counts
 }
 
-/// A random number as one between 0 and 1.
-fn share_of(random: u64) -> f64 {
+/// Scales a random number to the range from 0 to 1.
+fn to_fraction(random: u64) -> f64 {
     random as f64 / u64::MAX as f64
 }
 
-/// Up to which part of all requests each resource is asked for, those before it included.
-struct Popularity(Vec<f64>);
+/// The Zipf distribution of requests over resources. Resource 0 is the most popular.
+struct Popularity {
+    /// For each id, the sum of the weights of this resource and all more popular ones.
+    cumulative_weights: Vec<f64>,
+}
 
 impl Popularity {
     fn new() -> Self {
+        let mut cumulative_weights = Vec::new();
         let mut sum = 0.0;
-        let weights = (1..=RESOURCES).map(|rank| {
+        for rank in 1..=RESOURCES {
             sum += (rank as f64).powf(-SKEW);
-            sum
-        });
-        Self(weights.collect())
+            cumulative_weights.push(sum);
+        }
+        Self { cumulative_weights }
     }
 
+    /// Maps a uniformly random number to the id of a resource.
     fn pick(&self, random: u64) -> u64 {
-        let all = self.0.last().copied().unwrap_or_default();
-        (self.0.partition_point(|sum| *sum < share_of(random) * all) as u64).min(RESOURCES - 1)
+        let total_weight = self.cumulative_weights.last().copied().unwrap_or_default();
+        let target = to_fraction(random) * total_weight;
+        let id = self.cumulative_weights.partition_point(|sum| *sum < target) as u64;
+        id.min(RESOURCES - 1)
     }
 
-    /// All resources, the one that was not asked for longest first: the time since then is longer
-    /// the rarer that is, by the exponential law.
+    /// Returns the ids of all resources, the least recently used first.
     fn by_last_use(&self) -> Vec<u64> {
-        let popularity =
-            |rank: usize| self.0[rank] - if rank == 0 { 0.0 } else { self.0[rank - 1] };
-        let age = |rank: usize| -share_of(mixed(SEED ^ !(rank as u64))).ln() / popularity(rank);
-        let mut ages: Vec<(f64, u64)> =
-            (0..self.0.len()).map(|rank| (age(rank), rank as u64)).collect();
-        ages.sort_by(|one, other| other.0.total_cmp(&one.0));
-        ages.into_iter().map(|(_, id)| id).collect()
+        let mut idle_times: Vec<(f64, u64)> =
+            (0..self.cumulative_weights.len()).map(|id| (self.idle_time(id), id as u64)).collect();
+        idle_times.sort_by(|(left, _), (right, _)| right.total_cmp(left));
+        idle_times.into_iter().map(|(_, id)| id).collect()
+    }
+
+    /// Draws the time since the last request for a resource from an exponential distribution. A
+    /// less popular resource tends to have been idle for longer.
+    fn idle_time(&self, id: usize) -> f64 {
+        let weight_before = if id == 0 { 0.0 } else { self.cumulative_weights[id - 1] };
+        let weight = self.cumulative_weights[id] - weight_before;
+        let random = to_fraction(mixed(SEED ^ !(id as u64)));
+        -random.ln() / weight
     }
 }
 

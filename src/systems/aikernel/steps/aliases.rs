@@ -1,4 +1,4 @@
-//! Steps of the vocabulary, with the key prefix of the cache.
+//! Aliases of the general steps that write keys, using the key prefix of the cache.
 
 use crate::{
     scenario::steps::{Step, World, data},
@@ -6,16 +6,16 @@ use crate::{
 };
 use cucumber::given;
 
-const CACHE: run::Data = run::Data { kind: Kind::Strings, keys: &[(0, "aikernel_")] };
+const CACHE_KEYS: run::Data = run::Data { kind: Kind::Strings, keys: &[(0, "aikernel_")] };
 
 /// Same as `clients have written keys`, with names that begin with `aikernel_`.
 #[given("clients have written to the cache")]
 async fn clients_have_written_to_the_cache(world: &mut World) -> Step {
-    data::write_data(world, CACHE).await
+    data::write_data(world, CACHE_KEYS).await
 }
 
 /// Same as `clients keep writing keys`, with names that begin with `aikernel_`.
 #[given("clients keep writing to the cache")]
 async fn clients_keep_writing_to_the_cache(world: &mut World) -> Step {
-    data::keep_writing(world, CACHE).await
+    data::keep_writing(world, CACHE_KEYS).await
 }

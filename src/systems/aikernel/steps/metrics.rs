@@ -1,4 +1,4 @@
-//! Steps about the metrics that the document names.
+//! A step that checks the Redis exporters for the metrics that the system's document lists.
 
 use crate::scenario::steps::{Failure, Premise, Step, World, monitoring::scrapes, phrase::rows};
 use cucumber::{gherkin, then};
@@ -13,24 +13,25 @@ async fn each_exporter_serves(world: &mut World, step: &gherkin::Step, port: u16
 
     let exporters = world.stage.exporters()?;
     for exporter in &exporters {
-        let has_port = exporter.port == port
-            || exporter.services.iter().any(|service| service.port == port && !service.headless);
-        if !has_port {
-            let seen = format!(
+        let service_has_port =
+            exporter.services.iter().any(|service| service.port == port && !service.headless);
+        if exporter.port != port && !service_has_port {
+            let message = format!(
                 "the exporter {} listens on port {}, not on {port}",
                 exporter.id.name, exporter.port
             );
-            return Err(Failure::violated_at(exporter.id.place.clone(), seen));
+            return Err(Failure::violated_at(exporter.id.place.clone(), message));
         }
     }
 
     for samples in scrapes(world).await? {
-        let missing =
-            names.iter().find(|name| samples.iter().all(|sample| sample.name() != name.as_str()));
-        if let Some(name) = missing {
-            let place = exporters.first().map(|exporter| exporter.id.place.clone());
-            return Err(Failure::violated(format!("an exporter does not serve the metric {name}"))
-                .pointing_to(place));
+        for name in &names {
+            let is_served = samples.iter().any(|sample| sample.name() == name.as_str());
+            if !is_served {
+                let place = exporters.first().map(|exporter| exporter.id.place.clone());
+                let message = format!("an exporter does not serve the metric {name}");
+                return Err(Failure::violated(message).pointing_to(place));
+            }
         }
     }
     Ok(())

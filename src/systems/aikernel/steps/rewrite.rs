@@ -7,23 +7,25 @@ use crate::{
 use cucumber::{then, when};
 use std::time::Duration;
 
-/// Keys that are overwritten, how often, and the bytes of a value: together well over the 64 MB
-/// below which nothing is rewritten.
-const KEYS: u64 = 1000;
-const TIMES: u64 = 10;
-const VALUE: usize = 14_000;
+// Together these writes are well over 64 MB, the size below which Redis does not rewrite the file.
+const KEY_COUNT: u64 = 1000;
+const WRITES_PER_KEY: u64 = 10;
+const VALUE_BYTES: usize = 14_000;
 
-/// Whether an earlier step has made the file grow.
+const REWRITE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Whether an earlier step has made the append-only file grow.
 #[derive(Default)]
-struct HasGrown(bool);
+struct AofHasGrown(bool);
 
 /// Writes 1000 keys ten times over, 140 MB in all, so that the append-only file grows.
 #[when("the same keys are overwritten again and again")]
 async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
-    for _ in 0..TIMES {
-        data::load(world, 0, Load::set("aikernel_{}", 0..KEYS, VALUE), KEYS).await?;
+    for _ in 0..WRITES_PER_KEY {
+        data::load(world, 0, Load::set("aikernel_{}", 0..KEY_COUNT, VALUE_BYTES), KEY_COUNT)
+            .await?;
     }
-    world.state.get_mut::<HasGrown>().0 = true;
+    world.state.get_mut::<AofHasGrown>().0 = true;
     Ok(())
 }
 
@@ -31,18 +33,22 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
 /// less. Fix with `auto-aof-rewrite-percentage 0`: Set `auto-aof-rewrite-percentage 100`.
 #[then("the append-only file is rewritten and shrinks")]
 async fn the_file_is_rewritten(world: &mut World) -> Step {
-    world.premise(Premise::AtLeastOne("overwritten key"), world.state.get::<HasGrown>().0);
-    let written = KEYS * TIMES * VALUE as u64;
-    // What is written during the first rewrite, which begins at 64 MB, may be there still: less
-    // than a second one is worth.
-    let most = written * 3 / 4;
-    let what =
-        format!("an append-only file of at most {most} of the {written} bytes that were written");
-    let rewritten =
-        await_info(world, Duration::from_secs(20), &what, "aof_current_size", |size| size <= most)
+    let has_grown = world.state.get::<AofHasGrown>().0;
+    world.premise(Premise::AtLeastOne("overwritten key"), has_grown);
+
+    // The first rewrite begins at 64 MB. Writes that arrive during it may stay in the file, because
+    // they are too few to trigger a second rewrite.
+    let written = KEY_COUNT * WRITES_PER_KEY * VALUE_BYTES as u64;
+    let max_size = written * 3 / 4;
+    let condition = format!(
+        "an append-only file of at most {max_size} of the {written} bytes that were written"
+    );
+    let result =
+        await_info(world, REWRITE_TIMEOUT, &condition, "aof_current_size", |size| size <= max_size)
             .await;
+
     let place = world.stage.place_of_setting(&["auto-aof-rewrite-percentage"]);
-    rewritten.map_err(|failure| {
+    result.map_err(|failure| {
         failure
             .pointing_to(place)
             .titled_if_violated("the append-only file keeps growing and is not rewritten")

@@ -1,5 +1,8 @@
-//! Mutants of `mcp/tenant-store`, `mcp/tenant-reload` and what `mcp/persistence-setup` promises of
-//! servers.
+//! Mutants for the guarantees about MCP servers in `mcp/tenant-store`, `mcp/tenant-reload` and
+//! `mcp/persistence-setup`.
+//!
+//! A mutant breaks the example on purpose. Its `killer` names the step that must then fail, and a
+//! part of that step's message.
 
 use crate::{
     manifest::{ManifestSet, Object},
@@ -13,13 +16,12 @@ use crate::{
 };
 use serde_json::json;
 
-/// All of them.
 pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "server-that-forgets",
         guarantee: "MCP-P7",
         what: "the server loads nothing from Redis",
-        change: Change::Objects(|all| mistake(all, "minio", "forgets")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "forgets")),
         killer: Killer {
             step: "works for the tenant \"acme\" as before",
             message: "does not know",
@@ -57,7 +59,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "prefix-of-buckets",
         guarantee: "MCP-S1",
         what: "keys begin with minio:tenant:",
-        change: Change::Objects(|all| mistake(all, "minio", "other-prefix")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "other-prefix")),
         killer: Killer {
             step: "in its own database",
             message: "there is no mcp:minio:tenant:acme",
@@ -67,8 +69,9 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "database-of-nobody",
         guarantee: "MCP-S1",
         what: "the minio server is set to use database 7",
-        change: Change::Objects(|all| {
-            set(object(all, "ConfigMap", "mcp-minio-server-config"), "/data/REDIS_DB", json!("7"))
+        change: Change::Objects(|manifests| {
+            let config_map = object(manifests, "ConfigMap", "mcp-minio-server-config");
+            set(config_map, "/data/REDIS_DB", json!("7"))
         }),
         killer: Killer {
             step: "in its own database",
@@ -79,14 +82,14 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "parameter-dropped",
         guarantee: "MCP-S2",
         what: "the server keeps one parameter less",
-        change: Change::Objects(|all| mistake(all, "minio", "drops-a-parameter")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "drops-a-parameter")),
         killer: Killer { step: "as JSON with all its parameters", message: "is missing" },
     },
     Mutant {
         name: "another-port-by-default",
         guarantee: "MCP-S3",
         what: "without REDIS_PORT the server takes 6380",
-        change: Change::Objects(|all| mistake(all, "minio", "other-port")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "other-port")),
         killer: Killer {
             step: "in its own database",
             message: "there is no mcp:minio:tenant:acme",
@@ -96,14 +99,14 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "environment-loses",
         guarantee: "MCP-S4",
         what: "what is in Redis wins over the environment",
-        change: Change::Objects(|all| mistake(all, "minio", "environment-loses")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "environment-loses")),
         killer: Killer { step: "answers for the tenant \"acme\"", message: "from-redis" },
     },
     Mutant {
         name: "database-not-asked",
         guarantee: "MCP-S5",
         what: "a tenant is stored before its database has answered",
-        change: Change::Objects(|all| mistake(all, "postgres", "asks-no-database")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "postgres", "asks-no-database")),
         killer: Killer {
             step: "or refused and not stored",
             message: "although its registration failed",
@@ -113,43 +116,43 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "acknowledged-before-written",
         guarantee: "MCP-S5",
         what: "a tenant counts as stored whatever Redis answers",
-        change: Change::Objects(|all| mistake(all, "minio", "believes-in-redis")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "believes-in-redis")),
         killer: Killer { step: "the caller learns", message: "reports success" },
     },
     Mutant {
         name: "redis-not-asked-for-a-tenant",
         guarantee: "MCP-S6",
         what: "the server looks for a tenant in memory and in the environment",
-        change: Change::Objects(|all| mistake(all, "minio", "looks-no-further")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "looks-no-further")),
         killer: Killer { step: "answers for the tenant \"new\"", message: "there is no tenant" },
     },
     Mutant {
         name: "environment-not-asked-for-a-tenant",
         guarantee: "MCP-S6",
         what: "the server looks for a tenant in memory and in Redis",
-        change: Change::Objects(|all| mistake(all, "minio", "ignores-environment")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "ignores-environment")),
         killer: Killer { step: "answers for the tenant \"own\"", message: "there is no tenant" },
     },
     Mutant {
         name: "connection-never-made-again",
         guarantee: "MCP-S7",
         what: "the server never reconnects to Redis",
-        change: Change::Objects(|all| mistake(all, "minio", "gives-up")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "gives-up")),
         killer: Killer { step: "stores new tenants again", message: "is not in Redis" },
     },
     Mutant {
         name: "lost-tenant-gets-another-pool",
         guarantee: "MCP-S7",
         what: "the server hides the loss of a tenant, and answers with the data of another one",
-        change: Change::Objects(|all| mistake(all, "minio", "falls-back")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "falls-back")),
         killer: Killer { step: "knows no tenant \"meanwhile\"", message: "still works for" },
     },
     Mutant {
         name: "service-that-forgets",
         guarantee: "MCP-S8",
         what: "the restarted service loads nothing from Redis",
-        change: Change::Objects(|all| {
-            add_variable(all, "mcp-postgres-server-new", "MISTAKE", "forgets")
+        change: Change::Objects(|manifests| {
+            add_variable(manifests, "mcp-postgres-server-new", "MISTAKE", "forgets")
         }),
         killer: Killer {
             step: "works for the tenant \"acme\" as before",
@@ -160,8 +163,9 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "service-without-its-volume",
         guarantee: "MCP-S8",
         what: "the volume redis-data is left out of the Compose file",
-        change: Change::Objects(|all| {
-            all.objects.iter().any(Object::is_of_compose) && claim_becomes_empty_dir(all)
+        change: Change::Objects(|manifests| {
+            let is_compose = manifests.objects.iter().any(Object::is_of_compose);
+            is_compose && claim_becomes_empty_dir(manifests)
         }),
         killer: Killer {
             step: "works for the tenant \"fedfina\" as before",
@@ -172,9 +176,9 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "password-for-nobody",
         guarantee: "MCP-S9",
         what: "Redis requires no password",
-        change: Change::Objects(|all| {
+        change: Change::Objects(|manifests| {
             text(
-                redis_workload(all),
+                redis_workload(manifests),
                 &format!("{CONTAINER}/command/2"),
                 "requirepass",
                 "# requirepass",
@@ -189,19 +193,16 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "plain-port-open",
         guarantee: "MCP-S9",
         what: "beside TLS Redis listens on a port without it",
-        change: Change::Objects(|all| option(all, "--port", &["--port", "6380"])),
+        change: Change::Objects(|manifests| option(manifests, "--port", &["--port", "6380"])),
         killer: Killer { step: "answers without TLS", message: "answers without TLS on port 6380" },
     },
     Mutant {
         name: "policy-for-the-whole-namespace",
         guarantee: "MCP-S9",
         what: "the policy lets every pod of the namespace in",
-        change: Change::Objects(|all| {
-            set(
-                object(all, "NetworkPolicy", "redis"),
-                "/spec/ingress/0/from/0/podSelector",
-                json!({}),
-            )
+        change: Change::Objects(|manifests| {
+            let policy = object(manifests, "NetworkPolicy", "redis");
+            set(policy, "/spec/ingress/0/from/0/podSelector", json!({}))
         }),
         killer: Killer {
             step: "only the workloads that use Redis",
@@ -212,7 +213,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "another-prefix",
         guarantee: "MCP-R1",
         what: "keys begin with postgres:tenant:",
-        change: Change::Objects(|all| mistake(all, "postgres", "other-prefix")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "postgres", "other-prefix")),
         killer: Killer {
             step: "database 0 holds the tenant",
             message: "there is no mcp:postgres:tenant:fedfina",
@@ -222,7 +223,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "restart-without-tenants",
         guarantee: "MCP-R3",
         what: "the server loads nothing from Redis",
-        change: Change::Objects(|all| mistake(all, "postgres", "forgets")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "postgres", "forgets")),
         killer: Killer {
             step: "works for the tenant \"fedfina\" as before",
             message: "does not know",
@@ -232,21 +233,23 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "one-bad-entry-stops-the-rest",
         guarantee: "MCP-R2",
         what: "loading ends at the first key that is not a tenant",
-        change: Change::Objects(|all| mistake(all, "minio", "stops-at-a-bad-entry")),
+        change: Change::Objects(|manifests| {
+            set_mistake(manifests, "minio", "stops-at-a-bad-entry")
+        }),
         killer: Killer { step: "has these", message: "did not load" },
     },
     Mutant {
         name: "tenants-loaded-on-demand",
         guarantee: "MCP-R2",
         what: "the server loads a tenant at its first call, not at the start",
-        change: Change::Objects(|all| mistake(all, "postgres", "loads-lazily")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "postgres", "loads-lazily")),
         killer: Killer { step: "has these", message: "did not load" },
     },
     Mutant {
         name: "keys-of-others",
         guarantee: "MCP-R2",
         what: "every key in the database is taken for a tenant",
-        change: Change::Objects(|all| mistake(all, "minio", "takes-all-keys")),
+        change: Change::Objects(|manifests| set_mistake(manifests, "minio", "takes-all-keys")),
         killer: Killer { step: "has these", message: "a tenant of another server" },
     },
     Mutant {
@@ -268,11 +271,9 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
     },
 ];
 
-/// Lets the fixture that stands for the server make a mistake.
-fn mistake(all: &mut ManifestSet, server: &str, name: &str) -> bool {
-    set(
-        object(all, "ConfigMap", &format!("mcp-{server}-server-config")),
-        "/data/MISTAKE",
-        json!(name),
-    )
+/// Makes the example server misbehave, by setting `MISTAKE` in its ConfigMap. Returns whether the
+/// manifests were changed.
+fn set_mistake(manifests: &mut ManifestSet, server: &str, mistake: &str) -> bool {
+    let config_map = object(manifests, "ConfigMap", &format!("mcp-{server}-server-config"));
+    set(config_map, "/data/MISTAKE", json!(mistake))
 }

@@ -1,9 +1,9 @@
-//! Stands for MinIO: the folders of a folder are its buckets, and a client must sign with the right
-//! key to see them.
+//! An example server that stands in for MinIO. Each subfolder of its data folder is a bucket, and a
+//! client must sign its request with the right key to list them.
 //!
-//! It is started as MinIO is: `server [--address :PORT] FOLDER`, with `MINIO_ROOT_USER` and
-//! `MINIO_ROOT_PASSWORD`; port 9000 if none is given. It lists buckets and does nothing else: that
-//! is all that tenants ask for.
+//! It is started like MinIO: `server [--address :PORT] FOLDER`, with `MINIO_ROOT_USER` and
+//! `MINIO_ROOT_PASSWORD`. The default port is 9000. It can only list buckets, because tenants need
+//! nothing else.
 
 pub(super) mod signature;
 
@@ -15,92 +15,122 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use signature::Account;
-use std::{env, fs, io, path::Path, sync::Arc};
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 const USAGE: &str = "usage: minio server [--address :PORT] FOLDER";
+const DEFAULT_PORT: u16 = 9000;
 
 /// Serves the folder that the arguments name.
 pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
-    let (port, folder) = match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["server", folder] => (9000, *folder),
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let (port, folder) = match arguments[..] {
+        ["server", folder] => (DEFAULT_PORT, folder),
         ["server", "--address", address, folder] => {
-            (address.trim_start_matches(':').parse().context(USAGE)?, *folder)
+            let port = address.trim_start_matches(':').parse::<u16>().context(USAGE)?;
+            (port, folder)
         }
         _ => bail!(USAGE),
     };
-    let key = |name: &str| env::var(name).with_context(|| format!("{name} is not set"));
-    let keys: Arc<(String, String)> =
-        Arc::new((key("MINIO_ROOT_USER")?, key("MINIO_ROOT_PASSWORD")?));
-    let folder: Arc<Path> = Path::new(folder).into();
-    buckets(&folder).with_context(|| format!("{} cannot be served", folder.display()))?;
-    let answer = move |request: Request| {
-        let (keys, folder) = (Arc::clone(&keys), Arc::clone(&folder));
-        async move { answered(&Account { name: &keys.0, secret: &keys.1 }, &folder, &request) }
+
+    let store = Arc::new(ObjectStore {
+        user: required_variable("MINIO_ROOT_USER")?,
+        password: required_variable("MINIO_ROOT_PASSWORD")?,
+        folder: PathBuf::from(folder),
+    });
+    // Fail at the start if the folder cannot be read.
+    buckets_as_xml(&store.folder)
+        .with_context(|| format!("{} cannot be served", store.folder.display()))?;
+
+    let handler = move |request: Request| {
+        let store = Arc::clone(&store);
+        async move { store.respond(&request) }
     };
-    crate::plan::example_server::answer(port, axum::Router::new().fallback(answer)).await
+    crate::plan::example_server::answer(port, axum::Router::new().fallback(handler)).await
 }
 
-fn answered(account: &Account<'_>, folder: &Path, request: &Request) -> Response {
-    if !account.has_signed(request.method(), request.uri(), request.headers()) {
-        return refused(
-            StatusCode::FORBIDDEN,
-            "AccessDenied",
-            "The request is not signed with this store's key.",
-        );
-    }
-    if (request.method(), request.uri().path()) != (&Method::GET, "/") {
-        return refused(
-            StatusCode::NOT_IMPLEMENTED,
-            "NotImplemented",
-            "This store only lists its buckets.",
-        );
-    }
-    match buckets(folder) {
-        // Clients expect an owner, as every real store has one.
-        Ok(buckets) => xml(
-            StatusCode::OK,
-            &format!(
-                "<ListAllMyBucketsResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Owner><ID>tenant</ID>\
-                 <DisplayName>tenant</DisplayName></Owner><Buckets>{buckets}</Buckets></ListAllMyBucketsResult>"
-            ),
-        ),
-        Err(error) => {
-            refused(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", &error.kind().to_string())
+fn required_variable(name: &str) -> anyhow::Result<String> {
+    env::var(name).with_context(|| format!("{name} is not set"))
+}
+
+/// The only account, and the folder that holds its buckets.
+struct ObjectStore {
+    user: String,
+    password: String,
+    folder: PathBuf,
+}
+
+impl ObjectStore {
+    fn respond(&self, request: &Request) -> Response {
+        let account = Account { name: &self.user, secret: &self.password };
+        if !account.has_signed(request.method(), request.uri(), request.headers()) {
+            return error_response(
+                StatusCode::FORBIDDEN,
+                "AccessDenied",
+                "The request is not signed with this store's key.",
+            );
+        }
+
+        let lists_buckets = request.method() == Method::GET && request.uri().path() == "/";
+        if !lists_buckets {
+            return error_response(
+                StatusCode::NOT_IMPLEMENTED,
+                "NotImplemented",
+                "This store only lists its buckets.",
+            );
+        }
+
+        match buckets_as_xml(&self.folder) {
+            Ok(buckets) => {
+                // Clients expect an owner, as every real store has one.
+                let body = format!(
+                    "<ListAllMyBucketsResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
+                     <Owner><ID>tenant</ID><DisplayName>tenant</DisplayName></Owner>\
+                     <Buckets>{buckets}</Buckets></ListAllMyBucketsResult>"
+                );
+                xml_response(StatusCode::OK, &body)
+            }
+            Err(error) => {
+                let message = error.kind().to_string();
+                error_response(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", &message)
+            }
         }
     }
 }
 
-/// Each folder whose name a bucket may have, in the order of names.
-fn buckets(folder: &Path) -> io::Result<String> {
+/// Returns a `<Bucket>` element for each subfolder that has a valid bucket name, sorted by name.
+fn buckets_as_xml(folder: &Path) -> io::Result<String> {
     let mut buckets = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let (name, metadata) = (entry.file_name(), entry.metadata()?);
-        let allowed = |letter: char| {
-            letter.is_ascii_lowercase() || letter.is_ascii_digit() || matches!(letter, '.' | '-')
-        };
-        if let Some(name) =
-            name.to_str().filter(|name| name.chars().all(allowed) && metadata.is_dir())
-        {
-            let made = rfc3339(metadata.modified()?);
+        let file_name = entry.file_name();
+        let metadata = entry.metadata()?;
+        let Some(name) = file_name.to_str() else { continue };
+
+        if metadata.is_dir() && name.chars().all(is_allowed_in_bucket_name) {
+            let created = rfc3339(metadata.modified()?);
             buckets.push(format!(
-                "<Bucket><Name>{name}</Name><CreationDate>{made}</CreationDate></Bucket>"
+                "<Bucket><Name>{name}</Name><CreationDate>{created}</CreationDate></Bucket>"
             ));
         }
     }
+
     buckets.sort();
     Ok(buckets.concat())
 }
 
-fn refused(status: StatusCode, code: &str, message: &str) -> Response {
-    xml(status, &format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>"))
+fn is_allowed_in_bucket_name(letter: char) -> bool {
+    matches!(letter, 'a'..='z' | '0'..='9' | '.' | '-')
 }
 
-fn xml(status: StatusCode, body: &str) -> Response {
-    (
-        status,
-        [(CONTENT_TYPE, "application/xml")],
-        format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{body}"),
-    )
-        .into_response()
+fn error_response(status: StatusCode, code: &str, message: &str) -> Response {
+    xml_response(status, &format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>"))
+}
+
+fn xml_response(status: StatusCode, body: &str) -> Response {
+    let document = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{body}");
+    (status, [(CONTENT_TYPE, "application/xml")], document).into_response()
 }

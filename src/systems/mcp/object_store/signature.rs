@@ -1,4 +1,4 @@
-//! Signatures of requests to S3, version 4:
+//! Signs and verifies S3 requests with AWS Signature Version 4:
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>.
 
 use http::{HeaderMap, Method, Uri};
@@ -9,39 +9,44 @@ use ring::{
 use std::fmt::Write as _;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const DATE: &str = "x-amz-date";
-const CONTENT: &str = "x-amz-content-sha256";
+const DATE_HEADER: &str = "x-amz-date";
+const CONTENT_HASH_HEADER: &str = "x-amz-content-sha256";
 
-/// An account: its name, and the secret with which it signs.
+/// The credentials of an S3 account.
 pub(in crate::systems::mcp) struct Account<'a> {
+    /// The access key id.
     pub(in crate::systems::mcp) name: &'a str,
+    /// The secret access key.
     pub(in crate::systems::mcp) secret: &'a str,
 }
 
-/// What an `Authorization` header says.
-struct Claim<'a> {
+/// The fields of an `Authorization` header.
+struct AuthorizationHeader<'a> {
     account: &'a str,
-    /// `20260131/us-east-1/s3/aws4_request`.
+    /// For example `20260131/us-east-1/s3/aws4_request`.
     scope: &'a str,
-    /// `host;x-amz-date`.
-    headers: &'a str,
+    /// For example `host;x-amz-date`.
+    signed_headers: &'a str,
     signature: &'a str,
 }
 
-impl<'a> Claim<'a> {
-    fn read(header: &'a str) -> Option<Self> {
+impl<'a> AuthorizationHeader<'a> {
+    /// Returns `None` if the header uses another algorithm, or lacks a field.
+    fn parse(header: &'a str) -> Option<Self> {
         let fields = header.strip_prefix(ALGORITHM)?;
-        let field = |name: &str| {
-            fields.split(',').find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('='))
-        };
-        let (account, scope) = field("Credential")?.split_once('/')?;
+        let (account, scope) = field_value(fields, "Credential")?.split_once('/')?;
         Some(Self {
             account,
             scope,
-            headers: field("SignedHeaders")?,
-            signature: field("Signature")?,
+            signed_headers: field_value(fields, "SignedHeaders")?,
+            signature: field_value(fields, "Signature")?,
         })
     }
+}
+
+/// Finds a value in a list such as `a=1, b=2`.
+fn field_value<'a>(fields: &'a str, name: &str) -> Option<&'a str> {
+    fields.split(',').find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
 impl Account<'_> {
@@ -53,13 +58,13 @@ impl Account<'_> {
         headers: &HeaderMap,
     ) -> bool {
         let header = headers.get("authorization").and_then(|value| value.to_str().ok());
-        let Some(claim) = header.and_then(Claim::read) else { return false };
-        let signature = self.tag(method, uri, headers, claim.headers, claim.scope);
-        claim.account == self.name
-            && signature.is_some_and(|signature| hex(signature.as_ref()) == claim.signature)
+        let Some(claimed) = header.and_then(AuthorizationHeader::parse) else { return false };
+
+        let expected = self.signature(method, uri, headers, claimed.signed_headers, claimed.scope);
+        claimed.account == self.name && expected.as_deref() == Some(claimed.signature)
     }
 
-    /// Signs a request without a body; `now` is `20260131T235959Z`.
+    /// Adds the headers that sign a request without a body. `now` has the form `20260131T235959Z`.
     pub(in crate::systems::mcp) fn sign(
         &self,
         method: &Method,
@@ -67,74 +72,96 @@ impl Account<'_> {
         headers: &mut HeaderMap,
         now: &str,
     ) -> anyhow::Result<()> {
-        let scope =
-            format!("{}/us-east-1/s3/aws4_request", now.split('T').next().unwrap_or_default());
-        headers.insert(DATE, now.parse()?);
-        headers.insert(CONTENT, hex(digest(&SHA256, b"").as_ref()).parse()?);
-        let signed = format!("host;{CONTENT};{DATE}");
+        let day = now.split('T').next().unwrap_or_default();
+        let scope = format!("{day}/us-east-1/s3/aws4_request");
+        headers.insert(DATE_HEADER, now.parse()?);
+        headers.insert(CONTENT_HASH_HEADER, sha256_hex(b"").parse()?);
+
+        let signed_headers = format!("host;{CONTENT_HASH_HEADER};{DATE_HEADER}");
         let signature = self
-            .tag(method, uri, headers, &signed, &scope)
+            .signature(method, uri, headers, &signed_headers, &scope)
             .ok_or_else(|| anyhow::anyhow!("the request has no host"))?;
+
         let credential = format!("{ALGORITHM} Credential={}/{scope}", self.name);
-        headers.insert(
-            "authorization",
-            format!("{credential}, SignedHeaders={signed}, Signature={}", hex(signature.as_ref()))
-                .parse()?,
-        );
+        let authorization =
+            format!("{credential}, SignedHeaders={signed_headers}, Signature={signature}");
+        headers.insert("authorization", authorization.parse()?);
         Ok(())
     }
 
-    /// `None` where a header is missing that was signed.
-    fn tag(
+    /// Computes the request's signature, in hex. Returns `None` if a signed header is missing.
+    fn signature(
         &self,
         method: &Method,
         uri: &Uri,
         headers: &HeaderMap,
-        signed: &str,
+        signed_headers: &str,
         scope: &str,
-    ) -> Option<hmac::Tag> {
-        let mut query: Vec<String> = uri
-            .query()
-            .unwrap_or_default()
-            .split('&')
-            .filter(|part| !part.is_empty())
-            .map(pair)
-            .collect();
-        query.sort();
-        let mut request = format!("{method}\n{}\n{}\n", uri.path(), query.join("&"));
-        for name in signed.split(';') {
-            let value = headers.get(name)?.to_str().ok()?;
-            let _ = writeln!(
-                request,
-                "{name}:{}",
-                value.split_whitespace().collect::<Vec<_>>().join(" ")
-            );
+    ) -> Option<String> {
+        let request = canonical_request(method, uri, headers, signed_headers)?;
+        let request_hash = sha256_hex(request.as_bytes());
+        let date = headers.get(DATE_HEADER)?.to_str().ok()?;
+        let string_to_sign = format!("{ALGORITHM}\n{date}\n{scope}\n{request_hash}");
+
+        let tag = hmac::sign(&self.signing_key(scope), string_to_sign.as_bytes());
+        Some(hex(tag.as_ref()))
+    }
+
+    /// Derives the key from the secret, with one HMAC for each part of the scope.
+    fn signing_key(&self, scope: &str) -> hmac::Key {
+        let mut key = hmac::Key::new(HMAC_SHA256, format!("AWS4{}", self.secret).as_bytes());
+        for part in scope.split('/') {
+            let tag = hmac::sign(&key, part.as_bytes());
+            key = hmac::Key::new(HMAC_SHA256, tag.as_ref());
         }
-        let content = headers.get(CONTENT)?.to_str().ok()?;
-        let _ = write!(request, "\n{signed}\n{content}");
-        let date = headers.get(DATE)?.to_str().ok()?;
-        let text = format!(
-            "{ALGORITHM}\n{date}\n{scope}\n{}",
-            hex(digest(&SHA256, request.as_bytes()).as_ref())
-        );
-        let secret = hmac::Key::new(HMAC_SHA256, format!("AWS4{}", self.secret).as_bytes());
-        let key = scope.split('/').fold(secret, |key, part| {
-            hmac::Key::new(HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref())
-        });
-        Some(hmac::sign(&key, text.as_bytes()))
+        key
     }
 }
 
+/// Writes the request in the normal form that is signed. Returns `None` if a header is missing.
+fn canonical_request(
+    method: &Method,
+    uri: &Uri,
+    headers: &HeaderMap,
+    signed_headers: &str,
+) -> Option<String> {
+    let mut request = format!("{method}\n{}\n{}\n", uri.path(), canonical_query(uri));
+
+    for name in signed_headers.split(';') {
+        let value = headers.get(name)?.to_str().ok()?;
+        let words: Vec<&str> = value.split_whitespace().collect();
+        let _ = writeln!(request, "{name}:{}", words.join(" "));
+    }
+
+    let content_hash = headers.get(CONTENT_HASH_HEADER)?.to_str().ok()?;
+    let _ = write!(request, "\n{signed_headers}\n{content_hash}");
+    Some(request)
+}
+
+/// Returns the query with its parameters sorted.
+fn canonical_query(uri: &Uri) -> String {
+    let query = uri.query().unwrap_or_default();
+    let mut parameters: Vec<String> =
+        query.split('&').filter(|part| !part.is_empty()).map(canonical_parameter).collect();
+    parameters.sort();
+    parameters.join("&")
+}
+
 /// A parameter without a value is signed with an empty one.
-fn pair(parameter: &str) -> String {
+fn canonical_parameter(parameter: &str) -> String {
     if parameter.contains('=') { parameter.to_owned() } else { format!("{parameter}=") }
 }
 
+fn sha256_hex(bytes: &[u8]) -> String {
+    hex(digest(&SHA256, bytes).as_ref())
+}
+
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
+    let mut text = String::new();
+    for byte in bytes {
         let _ = write!(text, "{byte:02x}");
-        text
-    })
+    }
+    text
 }
 
 #[cfg(test)]
@@ -155,11 +182,16 @@ mod tests {
         );
         for (name, value) in [
             ("host", "examplebucket.s3.amazonaws.com"),
-            (CONTENT, "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"),
-            (DATE, "20130524T000000Z"),
+            (
+                CONTENT_HASH_HEADER,
+                "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
+            ),
+            (DATE_HEADER, "20130524T000000Z"),
             (
                 "authorization",
-                &format!("{credential},SignedHeaders=host;{CONTENT};{DATE},Signature={signature}"),
+                &format!(
+                    "{credential},SignedHeaders=host;{CONTENT_HASH_HEADER};{DATE_HEADER},Signature={signature}"
+                ),
             ),
         ] {
             headers.insert(name, value.parse().expect("a value"));

@@ -1,4 +1,4 @@
-//! The server without tenants and without Redis.
+//! The `calculator` example server. It has no tenants and does not use Redis.
 
 use super::server::{Tools, arguments, tool, tool_response, unknown};
 use async_trait::async_trait;
@@ -10,27 +10,29 @@ use rmcp::{
 use serde::Deserialize;
 use serde_json::json;
 
-/// Adds numbers.
+/// Offers a single tool, `sum`.
 #[derive(Clone, Copy)]
 pub(crate) struct Calculator;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Numbers {
+struct SumArguments {
     numbers: Vec<f64>,
 }
 
 #[async_trait]
 impl Tools for Calculator {
     fn list(&self) -> Result<Vec<Tool>, ErrorData> {
-        Ok(vec![tool::<Numbers>("sum", "Adds numbers.")?])
+        Ok(vec![tool::<SumArguments>("sum", "Adds numbers.")?])
     }
 
     async fn call(&self, request: CallToolRequestParams) -> Result<CallToolResponse, ErrorData> {
         if request.name != "sum" {
             return Err(unknown(&request.name));
         }
-        let Numbers { numbers } = arguments(request.arguments)?;
-        Ok(tool_response(Ok(json!({ "sum": numbers.iter().sum::<f64>() }))))
+
+        let SumArguments { numbers } = arguments(request.arguments)?;
+        let sum: f64 = numbers.iter().sum();
+        Ok(tool_response(Ok(json!({ "sum": sum }))))
     }
 }

@@ -1,9 +1,9 @@
-//! Stands for the MCP servers that share a Redis: each keeps its tenants there, and has them again
-//! after a restart.
+//! An example server that stands in for the MCP servers that share a Redis. Each stores its tenants
+//! in Redis, and loads them again after a restart.
 //!
-//! Its argument is the server's name: `postgres` and `minio` have something behind them,
-//! `calculator` has no tenants, and under any other name it keeps the tenants of a server that
-//! makes documents. `MISTAKE` makes it wrong on purpose, in one way at a time.
+//! The first argument is the server's name. The tenants of `postgres` and `minio` have a database
+//! or an object store, and `calculator` has no tenants. Any other name gives a server that
+//! generates documents. The environment variable `MISTAKE` switches on one deliberate bug.
 
 mod backends;
 mod calculator;
@@ -23,45 +23,49 @@ use settings::Settings;
 use std::sync::Arc;
 use tenants::Tenants;
 
-/// The server that the first argument names.
+const CALCULATOR_PORT: u16 = 8000;
+
+/// Runs the server that the first argument names.
 pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
     match arguments.first().map(String::as_str) {
         None | Some("") => bail!("the argument is missing: the server's name"),
-        Some(name @ "postgres") => with_tenants::<Postgres>(name).await,
-        Some(name @ "minio") => with_tenants::<Minio>(name).await,
-        Some("calculator") => answer(8000, Server(Arc::new(calculator::Calculator))).await,
-        Some(name) => with_tenants::<Documents>(name).await,
+        Some(name @ "postgres") => serve_tenants::<Postgres>(name).await,
+        Some(name @ "minio") => serve_tenants::<Minio>(name).await,
+        Some("calculator") => {
+            serve_http(CALCULATOR_PORT, Server(Arc::new(calculator::Calculator))).await
+        }
+        Some(name) => serve_tenants::<Documents>(name).await,
     }
 }
 
-/// A server with tenants, which it has loaded before it answers.
-async fn with_tenants<F: Backend>(name: &str) -> anyhow::Result<()> {
+/// Runs a server with tenants. It loads them before it starts to listen.
+async fn serve_tenants<B: Backend>(name: &str) -> anyhow::Result<()> {
     let settings = Settings::read(name)?;
     let port = settings.port;
-    let tenants = Arc::new(Tenants::<F>::new(&settings)?);
+    let tenants = Arc::new(Tenants::<B>::new(&settings)?);
     tenants.begin().await;
+
     tokio::select! {
-        served = answer(port, Server(tenants.clone())) => served,
+        served = serve_http(port, Server(tenants.clone())) => served,
         () = tenants.catch_up() => Ok(()),
     }
 }
 
-/// Answers MCP at `/mcp` and probes at `/healthz`.
-async fn answer(default_port: u16, server: Server) -> anyhow::Result<()> {
+/// Serves MCP at `/mcp` and probes at `/healthz`.
+async fn serve_http(default_port: u16, server: Server) -> anyhow::Result<()> {
     let port = settings::port(default_port)?;
-    // Its clients know it by a Service's name or by an address.
+
+    // Clients reach the server by a Service's name or by an IP address, so any host is allowed.
     let config = StreamableHttpServerConfig::default().disable_allowed_hosts();
     let mcp = StreamableHttpService::new(
         move || Ok(server.clone()),
         Arc::new(LocalSessionManager::default()),
         config,
     );
-    // Alive and ready without Redis: it goes on with the tenants that it has.
-    crate::plan::example_server::answer(
-        port,
-        axum::Router::new()
-            .route("/healthz", axum::routing::get(async || "alive"))
-            .route_service("/mcp", mcp),
-    )
-    .await
+
+    // The probe passes without Redis too: the server keeps serving the tenants in its memory.
+    let routes = axum::Router::new()
+        .route("/healthz", axum::routing::get(async || "alive"))
+        .route_service("/mcp", mcp);
+    crate::plan::example_server::answer(port, routes).await
 }

@@ -1,4 +1,5 @@
-//! The tools of a server with tenants, over MCP.
+//! The MCP side of the example servers: the protocol handler, helpers to define tools, and the
+//! tools of a server with tenants.
 
 use super::{backends::Backend, tenants::Tenants};
 use crate::plan::example_server::causes;
@@ -17,29 +18,33 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// What a server offers.
+/// The tools of one server.
 #[async_trait]
 pub(super) trait Tools: Send + Sync {
+    /// Answers `tools/list`.
     fn list(&self) -> Result<Vec<Tool>, ErrorData>;
 
+    /// Answers `tools/call`.
     async fn call(&self, request: CallToolRequestParams) -> Result<CallToolResponse, ErrorData>;
 }
 
-/// Shares its tools with every session. It is not generic, because all of the protocol is compiled for each type of handler.
+/// Handles MCP requests. All sessions share its tools.
+///
+/// It is not generic, because the whole protocol is compiled again for each type of handler.
 #[derive(Clone)]
 pub(super) struct Server(pub(super) Arc<dyn Tools>);
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct OfTenant {
+struct TenantArguments {
     tenant_id: String,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Nothing {}
+struct NoArguments {}
 
-/// A tool whose arguments are of that type.
+/// Describes a tool whose arguments are of type `T`.
 pub(crate) fn tool<T: JsonSchema + 'static>(
     name: &'static str,
     description: &'static str,
@@ -49,18 +54,18 @@ pub(crate) fn tool<T: JsonSchema + 'static>(
     Ok(Tool::new(name, description, schema))
 }
 
-/// The arguments of a call.
-pub(crate) fn arguments<T: DeserializeOwned>(given: Option<JsonObject>) -> Result<T, ErrorData> {
-    serde_json::from_value(Value::Object(given.unwrap_or_default()))
+/// Parses the arguments of a tool call.
+pub(crate) fn arguments<T: DeserializeOwned>(raw: Option<JsonObject>) -> Result<T, ErrorData> {
+    serde_json::from_value(Value::Object(raw.unwrap_or_default()))
         .map_err(|error| ErrorData::invalid_params(error.to_string(), None))
 }
 
-/// The error for a tool that is not there.
+/// Returns the error for a call to a tool that does not exist.
 pub(crate) fn unknown(name: &str) -> ErrorData {
     ErrorData::invalid_params(format!("there is no tool {name:?} here"), None)
 }
 
-/// A tool that did its work, or says to its caller why it could not.
+/// Turns a tool's result into a response. An error becomes a message for the caller.
 pub(crate) fn tool_response(result: anyhow::Result<Value>) -> CallToolResponse {
     match result {
         Ok(value) => CallToolResult::structured(value).into(),
@@ -91,44 +96,45 @@ impl ServerHandler for Server {
 }
 
 #[async_trait]
-impl<F: Backend> Tools for Tenants<F> {
+impl<B: Backend> Tools for Tenants<B> {
     fn list(&self) -> Result<Vec<Tool>, ErrorData> {
         Ok(vec![
-            tool::<F::Parameters>(
+            tool::<B::Parameters>(
                 "register_tenant",
                 "Registers a tenant, or gives one new parameters.",
             )?,
-            tool::<Nothing>("list_tenants", "Names all tenants.")?,
-            tool::<OfTenant>(F::TOOL.0, F::TOOL.1)?,
+            tool::<NoArguments>("list_tenants", "Names all tenants.")?,
+            tool::<TenantArguments>(B::TOOL_NAME, B::TOOL_DESCRIPTION)?,
         ])
     }
 
     async fn call(&self, request: CallToolRequestParams) -> Result<CallToolResponse, ErrorData> {
-        let given = request.arguments;
-        Ok(match request.name.as_ref() {
+        let result = match request.name.as_ref() {
             "register_tenant" => {
-                let parameters: F::Parameters = arguments(given)?;
-                let id = F::tenant(&parameters).to_owned();
-                tool_response(self.register(parameters).await.map(|warning| match warning {
-                    None => json!({ "tenant_id": id, "persisted": true }),
-                    Some(warning) => {
-                        json!({ "tenant_id": id, "persisted": false, "warning": warning })
-                    }
-                }))
+                let parameters: B::Parameters = arguments(request.arguments)?;
+                let tenant_id = B::tenant(&parameters).to_owned();
+                let registered = self.register(parameters).await;
+                registered.map(|warning| registration_answer(&tenant_id, warning.as_deref()))
             }
             "list_tenants" => {
-                let Nothing {} = arguments(given)?;
-                tool_response(Ok(json!({ "tenants": self.names() })))
+                let NoArguments {} = arguments(request.arguments)?;
+                Ok(json!({ "tenants": self.names() }))
             }
-            name if name == F::TOOL.0 => {
-                let OfTenant { tenant_id } = arguments(given)?;
-                tool_response(
-                    self.work(&tenant_id)
-                        .await
-                        .map(|items| json!({ "tenant_id": tenant_id, "items": items })),
-                )
+            name if name == B::TOOL_NAME => {
+                let TenantArguments { tenant_id } = arguments(request.arguments)?;
+                let items = self.work(&tenant_id).await;
+                items.map(|items| json!({ "tenant_id": tenant_id, "items": items }))
             }
             name => return Err(unknown(name)),
-        })
+        };
+        Ok(tool_response(result))
+    }
+}
+
+/// Builds the answer to `register_tenant`. A warning means that the tenant is not in Redis yet.
+fn registration_answer(tenant_id: &str, warning: Option<&str>) -> Value {
+    match warning {
+        None => json!({ "tenant_id": tenant_id, "persisted": true }),
+        Some(warning) => json!({ "tenant_id": tenant_id, "persisted": false, "warning": warning }),
     }
 }

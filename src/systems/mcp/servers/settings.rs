@@ -1,15 +1,16 @@
-//! What the environment asks for; the documents' defaults where it is silent.
+//! Reads the example server's settings from environment variables. The defaults are those of the
+//! design documents.
 
 use super::mistake::Mistake;
 use anyhow::{Context as _, bail};
 use secrecy::SecretString;
-use std::{env, fs};
+use std::{env, fs, num::ParseIntError, str::FromStr};
 
 /// The settings of a server with tenants.
 pub(crate) struct Settings {
-    /// The server's name in its keys.
+    /// The server's name, which is part of its Redis keys.
     pub(crate) name: String,
-    /// `MCP_PORT`, unless that is set.
+    /// The port to listen on if `MCP_PORT` is not set.
     pub(crate) port: u16,
     /// `REDIS_HOST`.
     pub(crate) redis_host: String,
@@ -19,68 +20,91 @@ pub(crate) struct Settings {
     pub(crate) redis_db: i64,
     /// `REDIS_PASSWORD`.
     pub(crate) redis_password: Option<SecretString>,
-    /// `REDIS_CA_FILE`, read where `REDIS_TLS` is `true`: by whom Redis' certificate must be
-    /// signed. The documents name neither.
+    /// The CA certificate that must have signed Redis' certificate, from `REDIS_CA_FILE`. `None`
+    /// unless `REDIS_TLS` is `true`. The documents name neither variable.
     pub(crate) redis_authority: Option<Vec<u8>>,
-    /// `TENANTS`: a JSON list of what tenants would be registered with. The documents say that the
-    /// environment can hold tenants, not how.
+    /// `TENANTS`: a JSON list with the registration parameters of each tenant. The documents say
+    /// that the environment can hold tenants, but not in which format.
     pub(crate) tenants: SecretString,
     /// `MISTAKE`.
     pub(crate) mistake: Option<Mistake>,
 }
 
 impl Settings {
-    /// Reads them for the server of that name.
+    /// Reads the settings of the server with this name.
     pub(crate) fn read(name: &str) -> anyhow::Result<Self> {
-        let (port, database) = match name {
+        let (port, default_database) = match name {
             "postgres" => (8001, 0),
             "minio" => (8002, 1),
             "pdf-generator" => (8003, 2),
             _ => (8000, 0),
         };
         let mistake = Mistake::read(&variable("MISTAKE").unwrap_or_default())?;
-        let redis_port = if mistake == Some(Mistake::OtherPort) { 6380 } else { 6379 };
+
         Ok(Self {
             name: name.to_owned(),
             port,
             redis_host: variable("REDIS_HOST").unwrap_or_else(|| "redis".into()),
-            redis_port: match variable("REDIS_PORT") {
-                // Kubernetes' own, for a Service that is called redis: no setting of anybody's.
-                Some(injected) if injected.starts_with("tcp://") => redis_port,
-                Some(port) => number("REDIS_PORT", &port)?,
-                None => redis_port,
-            },
-            redis_db: variable("REDIS_DB")
-                .map_or(Ok(database), |value| number("REDIS_DB", &value))?,
+            redis_port: read_redis_port(mistake)?,
+            redis_db: number_or("REDIS_DB", default_database)?,
             redis_password: variable("REDIS_PASSWORD").map(SecretString::from),
-            redis_authority: match variable("REDIS_TLS").as_deref() {
-                Some("true") => {
-                    let file = variable("REDIS_CA_FILE")
-                        .context("REDIS_TLS is true, and REDIS_CA_FILE is not set")?;
-                    Some(fs::read(&file).with_context(|| format!("REDIS_CA_FILE is {file}"))?)
-                }
-                None | Some("false") => None,
-                Some(other) => bail!("REDIS_TLS is {other:?}; it must be true or false"),
-            },
+            redis_authority: read_ca_certificate()?,
             tenants: variable("TENANTS").unwrap_or_else(|| "[]".into()).into(),
             mistake,
         })
     }
 }
 
-/// `MCP_PORT`.
+/// Returns the port to listen on: `MCP_PORT`, or else the default.
 pub(crate) fn port(default: u16) -> anyhow::Result<u16> {
-    variable("MCP_PORT").map_or(Ok(default), |value| number("MCP_PORT", &value))
+    number_or("MCP_PORT", default)
 }
 
-/// One that is empty counts as not set: manifests have no other way to take one back.
+fn read_redis_port(mistake: Option<Mistake>) -> anyhow::Result<u16> {
+    let default = if mistake == Some(Mistake::OtherPort) { 6380 } else { 6379 };
+    match variable("REDIS_PORT") {
+        // Kubernetes injects this value for a Service named `redis`. It is not a user's setting.
+        Some(injected) if injected.starts_with("tcp://") => Ok(default),
+        Some(port) => parse_number("REDIS_PORT", &port),
+        None => Ok(default),
+    }
+}
+
+/// Returns `None` if TLS is off.
+fn read_ca_certificate() -> anyhow::Result<Option<Vec<u8>>> {
+    match variable("REDIS_TLS").as_deref() {
+        Some("true") => {
+            let file = variable("REDIS_CA_FILE")
+                .context("REDIS_TLS is true, and REDIS_CA_FILE is not set")?;
+            let certificate =
+                fs::read(&file).with_context(|| format!("REDIS_CA_FILE is {file}"))?;
+            Ok(Some(certificate))
+        }
+        None | Some("false") => Ok(None),
+        Some(other) => bail!("REDIS_TLS is {other:?}; it must be true or false"),
+    }
+}
+
+/// Reads an environment variable. An empty value counts as not set, because manifests have no other
+/// way to unset a variable.
 fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-fn number<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>>(
-    name: &str,
-    value: &str,
-) -> anyhow::Result<T> {
-    value.parse().with_context(|| format!("{name} is {value:?}"))
+/// Reads a numeric environment variable, or returns the default if it is not set.
+fn number_or<T>(name: &str, default: T) -> anyhow::Result<T>
+where
+    T: FromStr<Err = ParseIntError>,
+{
+    match variable(name) {
+        Some(value) => parse_number(name, &value),
+        None => Ok(default),
+    }
+}
+
+fn parse_number<T>(name: &str, value: &str) -> anyhow::Result<T>
+where
+    T: FromStr<Err = ParseIntError>,
+{
+    value.parse::<T>().with_context(|| format!("{name} is {value:?}"))
 }

@@ -1,4 +1,5 @@
-//! Tenants in Redis: `mcp:<server>:tenant:<tenant id>`, each a JSON text.
+//! Stores the example server's tenants in Redis. Each tenant is a JSON string under the key
+//! `mcp:<server>:tenant:<tenant id>`.
 
 use super::{mistake::Mistake, settings::Settings};
 use redis::{
@@ -14,17 +15,17 @@ use std::{
 };
 use tokio::sync::Mutex;
 
-/// For a connection, and for each answer.
+/// The timeout for connecting, and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Keys that one step of a scan looks at: ten steps for ten thousand tenants.
-const PAGE: usize = 1000;
+/// The `COUNT` of each `SCAN`: ten calls for ten thousand tenants.
+const SCAN_COUNT: usize = 1000;
 
-/// Why Redis has not done what it was asked for.
+/// Why a Redis command failed.
 #[derive(Clone, Debug)]
 pub(crate) enum Trouble {
-    /// It cannot be reached, or does not answer yet: worth another try.
+    /// Redis cannot be reached, or is not ready yet. A retry may succeed.
     Away(String),
-    /// It says no.
+    /// Redis answered with an error.
     Refused(String),
 }
 
@@ -39,15 +40,16 @@ impl std::fmt::Display for Trouble {
 
 impl From<RedisError> for Trouble {
     fn from(error: RedisError) -> Self {
-        let starting = matches!(
+        let is_starting = matches!(
             error.kind(),
             ErrorKind::Server(ServerErrorKind::BusyLoading | ServerErrorKind::MasterDown)
         );
-        let answered = matches!(
+        let has_answered = matches!(
             error.kind(),
             ErrorKind::Server(_) | ErrorKind::Extension | ErrorKind::AuthenticationFailed
         );
-        if answered && !starting {
+
+        if has_answered && !is_starting {
             Self::Refused(error.to_string())
         } else {
             Self::Away(error.to_string())
@@ -55,123 +57,139 @@ impl From<RedisError> for Trouble {
     }
 }
 
-/// The server's part of its Redis database.
+/// Reads and writes one server's tenants in its Redis database.
 pub(crate) struct Store {
     client: Client,
+    /// A tenant's key is this prefix followed by its id.
     prefix: String,
-    /// What a key of its own looks like.
+    /// The `MATCH` pattern for the keys to load.
     pattern: String,
+    /// `None` before the first command, and after the connection was lost.
     connection: Mutex<Option<MultiplexedConnection>>,
-    /// A mistake: what was lost once is lost for ever.
-    gives_up: bool,
+    /// Whether [`Mistake::GivesUp`] is switched on.
+    never_reconnects: bool,
+    /// Whether a connection has ever failed.
     was_lost: AtomicBool,
 }
 
 impl Store {
-    /// Nothing is connected yet.
+    /// Creates the store. It connects to Redis at the first command.
     pub(crate) fn new(settings: &Settings) -> anyhow::Result<Self> {
-        let mut login = RedisConnectionInfo::default().set_db(settings.redis_db);
-        if let Some(password) = &settings.redis_password {
-            login = login.set_password(password.expose_secret());
-        }
-        let (host, port) = (settings.redis_host.clone(), settings.redis_port);
-        let client = match &settings.redis_authority {
-            None => Client::open(
-                ConnectionAddr::Tcp(host, port).into_connection_info()?.set_redis_settings(login),
-            )?,
-            Some(authority) => {
-                let address =
-                    ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None };
-                let trusted =
-                    TlsCertificates { client_tls: None, root_cert: Some(authority.clone()) };
-                crate::base::tls::ensure_default_provider();
-                Client::build_with_tls(
-                    address.into_connection_info()?.set_redis_settings(login),
-                    trusted,
-                )?
-            }
-        };
+        let client = redis_client(settings)?;
+
         let prefix = match settings.mistake {
             Some(Mistake::OtherPrefix) => format!("{}:tenant:", settings.name),
             _ => format!("mcp:{}:tenant:", settings.name),
         };
-        let pattern = if matches!(
-            settings.mistake,
-            Some(Mistake::TakesAllKeys | Mistake::StopsAtABadEntry)
-        ) {
-            "*".into()
-        } else {
-            format!("{prefix}*")
+        let pattern = match settings.mistake {
+            Some(Mistake::TakesAllKeys | Mistake::StopsAtABadEntry) => "*".to_owned(),
+            _ => format!("{prefix}*"),
         };
+
         Ok(Self {
             client,
             prefix,
             pattern,
             connection: Mutex::default(),
-            gives_up: settings.mistake == Some(Mistake::GivesUp),
+            never_reconnects: settings.mistake == Some(Mistake::GivesUp),
             was_lost: AtomicBool::new(false),
         })
     }
 
-    async fn connected(&self) -> Result<MultiplexedConnection, Trouble> {
-        let mut slot = self.connection.lock().await;
-        if let Some(connection) = slot.as_ref() {
+    /// Returns the open connection, or makes a new one.
+    async fn connect(&self) -> Result<MultiplexedConnection, Trouble> {
+        let mut cached = self.connection.lock().await;
+        if let Some(connection) = cached.as_ref() {
             return Ok(connection.clone());
         }
-        if self.gives_up && self.was_lost.load(Ordering::Relaxed) {
+        if self.never_reconnects && self.was_lost.load(Ordering::Relaxed) {
             return Err(Trouble::Away("it was lost once".into()));
         }
+
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(TIMEOUT))
             .set_response_timeout(Some(TIMEOUT));
         let connected = self.client.get_multiplexed_async_connection_with_config(&config).await;
         self.was_lost.fetch_or(connected.is_err(), Ordering::Relaxed);
-        Ok(slot.insert(connected?).clone())
+
+        let connection = connected?;
+        *cached = Some(connection.clone());
+        Ok(connection)
     }
 
-    async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Trouble> {
-        let mut connection = self.connected().await?;
-        let answer = command.query_async(&mut connection).await.map_err(Trouble::from);
-        if let Err(Trouble::Away(_)) = answer {
+    /// Runs a command. If Redis cannot be reached, the next command connects again.
+    async fn query<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Trouble> {
+        let mut connection = self.connect().await?;
+        let reply = command.query_async(&mut connection).await.map_err(Trouble::from);
+        if let Err(Trouble::Away(_)) = reply {
             *self.connection.lock().await = None;
             self.was_lost.store(true, Ordering::Relaxed);
         }
-        answer
+        reply
     }
 
-    /// Writes a tenant, in the place of what was there.
+    fn key(&self, id: &str) -> String {
+        format!("{}{id}", self.prefix)
+    }
+
+    /// Writes a tenant's JSON, replacing any earlier value.
     pub(crate) async fn save(&self, id: &str, json: &SecretString) -> Result<(), Trouble> {
-        self.ask(redis::cmd("SET").arg(format!("{}{id}", self.prefix)).arg(json.expose_secret()))
-            .await
+        self.query(redis::cmd("SET").arg(self.key(id)).arg(json.expose_secret())).await
     }
 
-    /// The text of a tenant, if there is one.
+    /// Returns a tenant's JSON, or `None` if its key does not exist.
     pub(crate) async fn load(&self, id: &str) -> Result<Option<SecretString>, Trouble> {
-        let text: Option<String> =
-            self.ask(redis::cmd("GET").arg(format!("{}{id}", self.prefix))).await?;
-        Ok(text.map(SecretString::from))
+        let json: Option<String> = self.query(redis::cmd("GET").arg(self.key(id))).await?;
+        Ok(json.map(SecretString::from))
     }
 
-    /// The texts of all tenants, by tenant; `None` where the key holds no text.
+    /// Returns the JSON of all tenants by id. A value is `None` if its key holds no UTF-8 string.
     pub(crate) async fn load_all(&self) -> Result<BTreeMap<String, Option<SecretString>>, Trouble> {
-        let (mut all, mut cursor) = (BTreeMap::new(), 0_u64);
+        let mut tenants = BTreeMap::new();
+        let mut cursor = 0_u64;
         loop {
             let mut scan = redis::cmd("SCAN");
-            scan.arg(cursor).arg("MATCH").arg(&self.pattern).arg("COUNT").arg(PAGE);
-            let (next, keys): (u64, Vec<Vec<u8>>) = self.ask(&scan).await?;
+            scan.arg(cursor).arg("MATCH").arg(&self.pattern).arg("COUNT").arg(SCAN_COUNT);
+            let (next_cursor, keys): (u64, Vec<Vec<u8>>) = self.query(&scan).await?;
+
             if !keys.is_empty() {
-                let texts: Vec<Option<Vec<u8>>> = self.ask(redis::cmd("MGET").arg(&keys)).await?;
-                all.extend(keys.iter().zip(texts).map(|(key, text)| {
+                let values: Vec<Option<Vec<u8>>> =
+                    self.query(redis::cmd("MGET").arg(&keys)).await?;
+                for (key, value) in keys.iter().zip(values) {
                     let key = String::from_utf8_lossy(key);
-                    let text =
-                        text.and_then(|text| String::from_utf8(text).ok()).map(SecretString::from);
-                    (key.strip_prefix(&self.prefix).unwrap_or(&key).to_owned(), text)
-                }));
+                    let id = key.strip_prefix(&self.prefix).unwrap_or(&key);
+                    let json = value.and_then(|bytes| String::from_utf8(bytes).ok());
+                    tenants.insert(id.to_owned(), json.map(SecretString::from));
+                }
             }
-            if next == 0 {
-                return Ok(all);
+
+            if next_cursor == 0 {
+                return Ok(tenants);
             }
-            cursor = next;
+            cursor = next_cursor;
         }
     }
+}
+
+/// Builds the Redis client. It uses TLS if the settings have a CA certificate.
+fn redis_client(settings: &Settings) -> anyhow::Result<Client> {
+    let mut login = RedisConnectionInfo::default().set_db(settings.redis_db);
+    if let Some(password) = &settings.redis_password {
+        login = login.set_password(password.expose_secret());
+    }
+    let host = settings.redis_host.clone();
+    let port = settings.redis_port;
+
+    let Some(ca_certificate) = &settings.redis_authority else {
+        let address = ConnectionAddr::Tcp(host, port);
+        let connection_info = address.into_connection_info()?.set_redis_settings(login);
+        return Ok(Client::open(connection_info)?);
+    };
+
+    let address = ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None };
+    let certificates =
+        TlsCertificates { client_tls: None, root_cert: Some(ca_certificate.clone()) };
+    crate::base::tls::ensure_default_provider();
+    let connection_info = address.into_connection_info()?.set_redis_settings(login);
+    Ok(Client::build_with_tls(connection_info, certificates)?)
 }

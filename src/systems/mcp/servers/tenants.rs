@@ -1,4 +1,7 @@
-//! The tenants of a server: in memory while it runs, in Redis for the time after.
+//! Manages the tenants of an example server.
+//!
+//! The server works from the tenants in its memory, and writes each to Redis so that it survives a
+//! restart. While Redis is unreachable the server keeps working, and it catches up afterwards.
 
 use super::{
     backends::Backend,
@@ -12,117 +15,131 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError, RwLock},
+    sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::Duration,
 };
 
-/// How often a Redis that is away is tried again.
-const AGAIN: Duration = Duration::from_millis(250);
-/// The longest name of a tenant, in bytes.
-const LONGEST: usize = 255;
+/// How often an unreachable Redis is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_ID_BYTES: usize = 255;
 
 /// All tenants of one server.
-pub(crate) struct Tenants<F: Backend> {
+pub(crate) struct Tenants<B: Backend> {
     store: Store,
     mistake: Option<Mistake>,
-    environment: BTreeMap<String, F::Parameters>,
-    loaded: RwLock<BTreeMap<String, Tenant<F>>>,
-    behind: Mutex<Behind>,
-    /// One at a time: a registration that fails brings back what was there before.
-    registering: tokio::sync::Mutex<()>,
+    /// The tenants that the variable `TENANTS` defines, by id.
+    environment: BTreeMap<String, B::Parameters>,
+    /// The tenants in memory, by id.
+    loaded: RwLock<BTreeMap<String, LoadedTenant<B>>>,
+    pending: Mutex<PendingSync>,
+    /// Allows one registration at a time, because a failed one restores the previous tenant.
+    registration_lock: tokio::sync::Mutex<()>,
 }
 
-struct Tenant<F: Backend> {
-    parameters: F::Parameters,
-    pool: F::Pool,
+struct LoadedTenant<B: Backend> {
+    parameters: B::Parameters,
+    pool: B::Pool,
 }
 
-/// What is due as soon as Redis is there.
+/// The work to do as soon as Redis is reachable.
 #[derive(Default)]
-struct Behind {
-    /// Its tenants have not been loaded.
-    to_load: bool,
-    /// These were registered without it.
-    to_save: BTreeSet<String>,
+struct PendingSync {
+    /// Whether the tenants in Redis have yet to be loaded.
+    needs_load: bool,
+    /// The ids of the tenants that were registered while Redis was unreachable.
+    unsaved: BTreeSet<String>,
 }
 
-impl<F: Backend> Tenants<F> {
-    /// Nobody is loaded yet.
+impl<B: Backend> Tenants<B> {
+    /// Parses the settings. No tenant is loaded until [`Self::begin`] is called.
     pub(crate) fn new(settings: &Settings) -> anyhow::Result<Self> {
-        // What stands there may be a secret, so that only the place of a mistake is reported.
-        let mut listed: Vec<F::Parameters> = serde_json::from_str(settings.tenants.expose_secret())
+        // The variable may contain secrets, so only the position of an error is reported.
+        let mut listed: Vec<B::Parameters> = serde_json::from_str(settings.tenants.expose_secret())
             .map_err(|error| {
                 anyhow!("TENANTS is no list of tenants: see column {}", error.column())
             })?;
         if settings.mistake == Some(Mistake::IgnoresEnvironment) {
             listed.clear();
         }
+        let environment = listed
+            .into_iter()
+            .map(|parameters| (B::tenant(&parameters).to_owned(), parameters))
+            .collect();
+
         Ok(Self {
             store: Store::new(settings)?,
             mistake: settings.mistake,
-            environment: listed
-                .into_iter()
-                .map(|parameters| (F::tenant(&parameters).to_owned(), parameters))
-                .collect(),
+            environment,
             loaded: RwLock::default(),
-            behind: Mutex::default(),
-            registering: tokio::sync::Mutex::default(),
+            pending: Mutex::default(),
+            registration_lock: tokio::sync::Mutex::default(),
         })
     }
 
-    /// Loads all tenants: Redis' first, then the environment's, which win.
+    /// Loads all tenants: first those in Redis, then those in the environment, which override them.
     pub(crate) async fn begin(&self) {
-        if !matches!(self.mistake, Some(Mistake::Forgets | Mistake::LoadsLazily))
-            && let Err(trouble) = self.load().await
-        {
-            warn(&json!({ "tenants": "not loaded from Redis", "reason": trouble.to_string() }));
-            self.behind().to_load = true;
+        let skips_redis = matches!(self.mistake, Some(Mistake::Forgets | Mistake::LoadsLazily));
+        if !skips_redis && let Err(error) = self.load_from_redis().await {
+            warn(&json!({ "tenants": "not loaded from Redis", "reason": error.to_string() }));
+            self.pending().needs_load = true;
         }
+
+        let redis_wins = self.mistake == Some(Mistake::EnvironmentLoses);
         for (id, parameters) in &self.environment {
-            let is_there = self.loaded().contains_key(id);
-            if !(is_there && self.mistake == Some(Mistake::EnvironmentLoses)) {
-                self.open(id, parameters.clone());
+            if redis_wins && self.is_loaded(id) {
+                continue;
             }
+            self.add_to_memory(id, parameters.clone());
         }
+
         println!("{}", json!({ "tenants": self.loaded().len() }));
     }
 
-    /// Does what is due whenever Redis has come back; never ends.
+    /// Retries the loads and saves that failed while Redis was unreachable. Never returns.
     pub(crate) async fn catch_up(&self) {
-        let mut tick = every(AGAIN);
+        let mut interval = every(RETRY_INTERVAL);
         loop {
-            tick.tick().await;
-            let to_save = self.behind().to_save.clone();
-            if self.behind().to_load && self.load().await.is_ok() {
-                self.behind().to_load = false;
+            interval.tick().await;
+            let unsaved = self.pending().unsaved.clone();
+            let needs_load = self.pending().needs_load;
+
+            if needs_load && self.load_from_redis().await.is_ok() {
+                self.pending().needs_load = false;
             }
-            for id in to_save {
-                let _alone = self.registering.lock().await;
-                let text = self.loaded().get(&id).map(|tenant| self.text(&tenant.parameters));
-                if let Some(text) = text {
-                    match self.store.save(&id, &text).await {
-                        Ok(()) => println!("{}", json!({ "tenant": id, "saved": "late" })),
-                        Err(Trouble::Away(_)) => break,
-                        Err(Trouble::Refused(reason)) => {
-                            warn(&json!({ "tenant": id, "saved": false, "reason": reason }));
-                        }
-                    }
-                }
-                self.behind().to_save.remove(&id);
-            }
+            self.save_late(unsaved).await;
         }
     }
 
-    /// Loads from Redis whom nobody has loaded; what cannot be read there is reported and left.
-    async fn load(&self) -> Result<(), Trouble> {
-        for (id, text) in self.store.load_all().await? {
-            let parameters =
-                text.context("the key holds no text").and_then(|text| self.read(&id, &text));
-            match parameters {
+    /// Saves tenants that are only in memory. Stops if Redis is still unreachable.
+    async fn save_late(&self, ids: BTreeSet<String>) {
+        for id in ids {
+            let _guard = self.registration_lock.lock().await;
+            let stored = self.loaded().get(&id).map(|tenant| self.to_json(&tenant.parameters));
+            if let Some(stored) = stored {
+                match self.store.save(&id, &stored).await {
+                    Ok(()) => println!("{}", json!({ "tenant": id, "saved": "late" })),
+                    Err(Trouble::Away(_)) => return,
+                    Err(Trouble::Refused(reason)) => {
+                        warn(&json!({ "tenant": id, "saved": false, "reason": reason }));
+                    }
+                }
+            }
+            self.pending().unsaved.remove(&id);
+        }
+    }
+
+    /// Loads the tenants in Redis that are not in memory yet. An unreadable entry is logged and
+    /// skipped.
+    async fn load_from_redis(&self) -> Result<(), Trouble> {
+        for (id, stored) in self.store.load_all().await? {
+            let parsed = stored
+                .context("the key holds no text")
+                .and_then(|stored| self.parse_stored(&id, &stored));
+            match parsed {
                 Ok(parameters) => {
-                    let id = F::tenant(&parameters).to_owned();
-                    if !self.loaded().contains_key(&id) {
-                        self.open(&id, parameters);
+                    let id = B::tenant(&parameters).to_owned();
+                    if !self.is_loaded(&id) {
+                        self.add_to_memory(&id, parameters);
                     }
                 }
                 Err(error) => {
@@ -136,147 +153,169 @@ impl<F: Backend> Tenants<F> {
         Ok(())
     }
 
-    fn read(&self, id: &str, text: &SecretString) -> anyhow::Result<F::Parameters> {
-        let read: serde_json::Result<F::Parameters> = serde_json::from_str(text.expose_secret());
-        let parameters = read.map_err(|error| {
-            anyhow!(
+    /// Parses the JSON under a tenant's key, and checks that it belongs to that tenant.
+    fn parse_stored(&self, id: &str, stored: &SecretString) -> anyhow::Result<B::Parameters> {
+        let parameters: B::Parameters = match serde_json::from_str(stored.expose_secret()) {
+            Ok(parameters) => parameters,
+            Err(error) => bail!(
                 "no tenant of this server: see line {}, column {}",
                 error.line(),
                 error.column()
-            )
-        })?;
-        if F::tenant(&parameters) != id && self.mistake != Some(Mistake::TakesAllKeys) {
-            bail!("the key holds another tenant, {}", F::tenant(&parameters));
+            ),
+        };
+
+        if B::tenant(&parameters) != id && self.mistake != Some(Mistake::TakesAllKeys) {
+            bail!("the key holds another tenant, {}", B::tenant(&parameters));
         }
         Ok(parameters)
     }
 
-    fn text(&self, parameters: &F::Parameters) -> SecretString {
+    /// Returns the JSON to store in Redis for a tenant.
+    fn to_json(&self, parameters: &B::Parameters) -> SecretString {
         let mut value = serde_json::to_value(parameters).unwrap_or_default();
-        if let (Some(Mistake::DropsAParameter), Value::Object(fields)) = (self.mistake, &mut value)
+        if self.mistake == Some(Mistake::DropsAParameter)
+            && let Value::Object(fields) = &mut value
         {
-            let last = fields.keys().next_back().cloned();
-            last.and_then(|last| fields.remove(&last));
+            let last_name = fields.keys().next_back().cloned();
+            if let Some(name) = last_name {
+                fields.remove(&name);
+            }
         }
         value.to_string().into()
     }
 
-    /// Takes a tenant into memory, with a pool that has no connection yet.
-    fn open(&self, id: &str, parameters: F::Parameters) {
-        match F::open(&parameters) {
+    /// Adds a tenant to memory, with a pool that has no connection yet. A failure is only logged.
+    fn add_to_memory(&self, id: &str, parameters: B::Parameters) {
+        match B::open(&parameters) {
             Ok(pool) => {
-                self.loaded
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .insert(id.to_owned(), Tenant { parameters, pool });
+                self.loaded_mut().insert(id.to_owned(), LoadedTenant { parameters, pool });
             }
             Err(error) => warn(&json!({ "tenant": id, "unusable": format!("{error:#}") })),
         }
     }
 
-    /// Registers a tenant, and returns why it is not in Redis yet if it is not. After an error
-    /// everything is as it was.
+    /// Registers a tenant. Returns a warning if it could not be saved to Redis yet. After an error,
+    /// nothing has changed.
     pub(crate) async fn register(
         &self,
-        parameters: F::Parameters,
+        parameters: B::Parameters,
     ) -> anyhow::Result<Option<String>> {
-        let id = F::tenant(&parameters).to_owned();
-        if !(1..=LONGEST).contains(&id.len()) {
-            bail!("a tenant's name has 1 to {LONGEST} bytes, this one has {}", id.len());
+        let id = B::tenant(&parameters).to_owned();
+        if !(1..=MAX_ID_BYTES).contains(&id.len()) {
+            bail!("a tenant's name has 1 to {MAX_ID_BYTES} bytes, this one has {}", id.len());
         }
-        let _alone = self.registering.lock().await;
-        let pool = F::open(&parameters)?;
-        let text = self.text(&parameters);
+
+        let _guard = self.registration_lock.lock().await;
+        let pool = B::open(&parameters)?;
+        let stored = self.to_json(&parameters);
         if self.mistake == Some(Mistake::AsksNoDatabase) {
-            self.store.save(&id, &text).await.map_err(|trouble| anyhow!("{trouble}"))?;
+            self.store.save(&id, &stored).await.map_err(|error| anyhow!("{error}"))?;
         }
-        F::work(&pool).await.with_context(|| {
+
+        // Only a tenant whose backend answers is accepted.
+        B::work(&pool).await.with_context(|| {
             format!("what the tenant {id:?} has cannot be reached, so it is not registered")
         })?;
-        let before = self
-            .loaded
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(id.clone(), Tenant { parameters, pool });
-        match self.store.save(&id, &text).await {
-            Err(trouble @ Trouble::Away(_)) => {
-                let warning = format!(
-                    "the tenant {id:?} is kept in memory until Redis can take it: {trouble}"
-                );
+        let previous = self.loaded_mut().insert(id.clone(), LoadedTenant { parameters, pool });
+
+        let ignores_refusals = self.mistake == Some(Mistake::BelievesInRedis);
+        match self.store.save(&id, &stored).await {
+            Err(error @ Trouble::Away(_)) => {
+                let warning =
+                    format!("the tenant {id:?} is kept in memory until Redis can take it: {error}");
                 warn(&json!({ "warning": warning }));
-                self.behind().to_save.insert(id);
+                self.pending().unsaved.insert(id);
                 Ok(Some(warning))
             }
-            Err(trouble @ Trouble::Refused(_))
-                if self.mistake != Some(Mistake::BelievesInRedis) =>
-            {
-                let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
-                match before {
-                    Some(before) => loaded.insert(id.clone(), before),
+            Err(error @ Trouble::Refused(_)) if !ignores_refusals => {
+                let mut loaded = self.loaded_mut();
+                match previous {
+                    Some(previous) => loaded.insert(id.clone(), previous),
                     None => loaded.remove(&id),
                 };
-                bail!("the tenant {id:?} is not registered: {trouble}")
+                bail!("the tenant {id:?} is not registered: {error}")
             }
             Ok(()) | Err(Trouble::Refused(_)) => {
-                self.behind().to_save.remove(&id);
+                self.pending().unsaved.remove(&id);
                 Ok(None)
             }
         }
     }
 
-    /// What the tenant's tool answers; a tenant is looked for in memory, in Redis and in the
-    /// environment.
+    /// Runs the backend's tool for a tenant, and returns the items of its answer.
     pub(crate) async fn work(&self, id: &str) -> anyhow::Result<Vec<String>> {
-        let pool = self.pool(id).await?;
-        F::work(&pool)
+        let pool = self.find_pool(id).await?;
+        B::work(&pool)
             .await
             .with_context(|| format!("what the tenant {id:?} has cannot be reached"))
     }
 
-    async fn pool(&self, id: &str) -> anyhow::Result<F::Pool> {
-        let in_memory = || self.loaded().get(id).map(|tenant| tenant.pool.clone());
-        if let Some(pool) = in_memory() {
+    /// Returns a tenant's pool. Looks for the tenant in memory, then in Redis, then in the
+    /// environment.
+    async fn find_pool(&self, id: &str) -> anyhow::Result<B::Pool> {
+        if let Some(pool) = self.pool_in_memory(id) {
             return Ok(pool);
         }
-        let looks = !matches!(self.mistake, Some(Mistake::Forgets | Mistake::LooksNoFurther));
-        let (found, trouble) = match if looks { self.store.load(id).await } else { Ok(None) } {
-            Ok(Some(text)) => (
-                Some(self.read(id, &text).with_context(|| format!("the tenant {id:?} in Redis"))?),
-                None,
-            ),
-            Ok(None) => (None, None),
-            Err(trouble) => (None, Some(trouble)),
-        };
-        if let Some(parameters) = found.or_else(|| self.environment.get(id).cloned())
-            // Another request may have registered it meanwhile.
-            && !self.loaded().contains_key(id)
-        {
-            self.open(id, parameters);
+
+        let mut from_redis = None;
+        let mut error_suffix = String::new();
+        let skips_redis = matches!(self.mistake, Some(Mistake::Forgets | Mistake::LooksNoFurther));
+        if !skips_redis {
+            match self.store.load(id).await {
+                Ok(Some(stored)) => {
+                    let parameters = self
+                        .parse_stored(id, &stored)
+                        .with_context(|| format!("the tenant {id:?} in Redis"))?;
+                    from_redis = Some(parameters);
+                }
+                Ok(None) => {}
+                Err(error) => error_suffix = format!("; {error}"),
+            }
         }
+
+        // Another request may have registered the tenant in the meantime.
+        if let Some(parameters) = from_redis.or_else(|| self.environment.get(id).cloned())
+            && !self.is_loaded(id)
+        {
+            self.add_to_memory(id, parameters);
+        }
+
         if self.mistake == Some(Mistake::FallsBack)
-            && in_memory().is_none()
+            && !self.is_loaded(id)
             && let Some(other) = self.loaded().values().next()
         {
             return Ok(other.pool.clone());
         }
-        let reason = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
-        in_memory().with_context(|| format!("there is no tenant {id:?}{reason}"))
+        self.pool_in_memory(id).with_context(|| format!("there is no tenant {id:?}{error_suffix}"))
     }
 
-    /// The tenants in memory.
+    fn pool_in_memory(&self, id: &str) -> Option<B::Pool> {
+        self.loaded().get(id).map(|tenant| tenant.pool.clone())
+    }
+
+    fn is_loaded(&self, id: &str) -> bool {
+        self.loaded().contains_key(id)
+    }
+
+    /// Returns the ids of the tenants in memory.
     pub(crate) fn names(&self) -> Vec<String> {
         self.loaded().keys().cloned().collect()
     }
 
-    fn loaded(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<String, Tenant<F>>> {
+    fn loaded(&self) -> RwLockReadGuard<'_, BTreeMap<String, LoadedTenant<B>>> {
         self.loaded.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn behind(&self) -> std::sync::MutexGuard<'_, Behind> {
-        self.behind.lock().unwrap_or_else(PoisonError::into_inner)
+    fn loaded_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<String, LoadedTenant<B>>> {
+        self.loaded.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pending(&self) -> MutexGuard<'_, PendingSync> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn warn(what: &Value) {
-    eprintln!("{what}");
+/// Logs a warning as one line of JSON on standard error.
+fn warn(entry: &Value) {
+    eprintln!("{entry}");
 }

@@ -1,4 +1,4 @@
-//! Steps that write the keys of tenants without a server.
+//! Steps that write tenant keys straight to Redis, as MCP servers would. No server has to run.
 
 use crate::{
     scenario::steps::{Step, World, data},
@@ -6,7 +6,7 @@ use crate::{
 };
 use cucumber::given;
 
-/// Small documents under many keys, in the databases of the MCP servers.
+/// Many small string values. Each entry of `keys` is the database and key prefix of one MCP server.
 const TENANTS: run::Data = run::Data {
     kind: Kind::Strings,
     keys: &[

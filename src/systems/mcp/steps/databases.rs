@@ -1,101 +1,134 @@
-//! Steps about the servers that share a Redis: their databases and ports.
+//! Steps that check the databases and ports of the MCP servers. The servers share one Redis, so
+//! each needs a database number of its own.
 
 use super::tenants::missing_server;
 use crate::{
-    manifest::{ObjectKey, Workload},
+    manifest::{ManifestSet, ObjectKey, Place, Workload},
     scenario::steps::{
         Failure, Premise, Step, World,
         phrase::rows,
         stage::services::{services, targets},
     },
+    survival::traffic::Endpoint,
     systems::mcp::workloads::{CALCULATOR, Server, database, variable},
 };
 use cucumber::{gherkin, then, when};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The servers whose keys an earlier step wrote, with their databases.
+/// How many keys are written for each server, to check that the servers are isolated.
+const KEYS_PER_SERVER: usize = 20;
+
+/// The servers whose keys an earlier step wrote.
 #[derive(Default)]
-struct Written(Vec<(String, u64)>);
+struct WrittenDatabases(Vec<ServerDatabase>);
+
+/// A server's name, and the database that holds its keys.
+#[derive(Clone)]
+struct ServerDatabase {
+    server: String,
+    database: u64,
+}
+
+/// Whether the workload is an MCP server, and not just any workload with a Service.
+fn is_mcp_server(server: &Server) -> bool {
+    server.database.is_some() || server.ports.contains(&CALCULATOR)
+}
 
 /// Checks which database each server uses. Needs a table with the port of each server and its
 /// database number.
 #[then("the servers use these databases")]
 async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> Step {
     world.stage.needs_real_databases()?;
-    let (servers, mut failures, mut listed) = (world.stage.databases()?, Vec::new(), Vec::new());
+    let servers = world.stage.databases()?;
+
+    let mut failures = Vec::new();
+    let mut listed_ports = Vec::new();
     for row in &rows(step)?[1..] {
         let port: u64 =
             row[0].parse().map_err(|_| Failure::broken(format!("{} is no port", row[0])))?;
-        listed.push(port);
+        listed_ports.push(port);
+
+        let set = world.stage.set()?;
         let Some(server) = servers.iter().find(|server| server.ports.contains(&port)) else {
-            // What the others do counts more than that one is not here.
-            let failure = missing_server(world.stage.set()?.as_ref(), port);
+            // Keep going: a fault of another server matters more than a missing one.
+            let failure = missing_server(&set, port);
             failures.push(failure.fixed_by(format!("Give the server a Service on port {port}.")));
             continue;
         };
-        let database =
-            server.database.map_or_else(|| "none".to_owned(), |number| number.to_string());
-        if database != row[1] {
-            let seen = format!(
-                "{} on port {port} uses database {database} where the document says {}",
-                server.workload.key(),
-                row[1]
-            );
-            let change = format!("Set `REDIS_DB` of {} to {}.", server.workload.name(), row[1]);
-            failures.push(
-                Failure::violated_at(server.place.clone(), seen)
-                    .titled(&format!(
-                        "{} uses database {database}, expected {}",
-                        server.workload.name(),
-                        row[1]
-                    ))
-                    .unsafely_fixed_by(change),
-            );
-        }
-        let set = world.stage.set()?;
-        let Some(workload) = Workload::of(&server.workload) else { continue };
-        if let Some((listens, place)) = variable(set.as_ref(), &workload, "MCP_PORT")
-            && !targets(&services(set.as_ref(), &workload).collect::<Vec<_>>(), &workload, port)
-                .iter()
-                .any(|target| target.to_string() == listens.trim())
-        {
-            let name = server.workload.key();
-            let seen = format!(
-                "the Service on port {port} leads past {name}, whose MCP_PORT is {listens}"
-            );
-            failures.push(
-                Failure::violated_at(place, seen)
-                    .titled(&format!(
-                        "the Service on port {port} misses {}, whose MCP_PORT is {listens}",
-                        name.name
-                    ))
-                    .fixed_by(format!("Let the `targetPort` for {} be its `MCP_PORT`.", name.name)),
-            );
-        }
+        failures.extend(wrong_database(server, port, &row[1]));
+        failures.extend(wrong_target_port(&set, server, port));
     }
-    world.premise(Premise::AtLeastOne("row in the table"), !listed.is_empty());
-    let mut users: BTreeMap<u64, String> = BTreeMap::new();
-    for server in servers
-        .iter()
-        .filter(|server| server.database.is_some() || server.ports.contains(&CALCULATOR))
-    {
-        // Other ports, such as one for metrics, may be the same for all.
-        for port in server
+    world.premise(Premise::AtLeastOne("row in the table"), !listed_ports.is_empty());
+
+    failures.extend(shared_ports(&servers, &listed_ports));
+    Failure::all(failures)
+}
+
+/// Returns a failure if the server does not use the expected database, which is a number or `none`.
+fn wrong_database(server: &Server, port: u64, expected: &str) -> Option<Failure> {
+    let database = match server.database {
+        Some(number) => number.to_string(),
+        None => "none".to_owned(),
+    };
+    if database == expected {
+        return None;
+    }
+
+    let name = server.workload.name();
+    let message = format!(
+        "{} on port {port} uses database {database} where the document says {expected}",
+        server.workload.key()
+    );
+    let failure = Failure::violated_at(server.place.clone(), message)
+        .titled(&format!("{name} uses database {database}, expected {expected}"))
+        .unsafely_fixed_by(format!("Set `REDIS_DB` of {name} to {expected}."));
+    Some(failure)
+}
+
+/// Returns a failure if the Service on this port does not forward to the server's `MCP_PORT`.
+fn wrong_target_port(set: &ManifestSet, server: &Server, port: u64) -> Option<Failure> {
+    let workload = Workload::of(&server.workload)?;
+    let (mcp_port, place) = variable(set, &workload, "MCP_PORT")?;
+
+    let own_services: Vec<_> = services(set, &workload).collect();
+    let target_ports = targets(&own_services, &workload, port);
+    if target_ports.iter().any(|target| target.to_string() == mcp_port.trim()) {
+        return None;
+    }
+
+    let key = server.workload.key();
+    let name = &key.name;
+    let message =
+        format!("the Service on port {port} leads past {key}, whose MCP_PORT is {mcp_port}");
+    let failure = Failure::violated_at(place, message)
+        .titled(&format!("the Service on port {port} misses {name}, whose MCP_PORT is {mcp_port}"))
+        .fixed_by(format!("Let the `targetPort` for {name} be its `MCP_PORT`."));
+    Some(failure)
+}
+
+/// Returns a failure for each port that two MCP servers share.
+fn shared_ports(servers: &[Server], listed_ports: &[u64]) -> Vec<Failure> {
+    let mut failures = Vec::new();
+    let mut owners: BTreeMap<u64, String> = BTreeMap::new();
+    for server in servers.iter().filter(|server| is_mcp_server(server)) {
+        // Other ports, such as one for metrics, may be the same for all servers.
+        let mcp_ports: BTreeSet<u64> = server
             .ports
             .iter()
             .copied()
-            .filter(|port| listed.contains(port) || server.ports.len() == 1)
-            .collect::<BTreeSet<u64>>()
-        {
-            let name = server.workload.key().to_string();
-            if let Some(other) = users.insert(port, name.clone()) {
+            .filter(|port| listed_ports.contains(port) || server.ports.len() == 1)
+            .collect();
+
+        let name = server.workload.key().to_string();
+        for port in mcp_ports {
+            if let Some(other) = owners.insert(port, name.clone()) {
                 let failure =
                     Failure::violated(format!("port {port} is used by {other} and {name}"));
                 failures.push(failure.fixed_by("Give each server a port of its own."));
             }
         }
     }
-    Failure::all(failures)
+    failures
 }
 
 /// Reads the database number of every server from `REDIS_DB` or `REDIS_URL`. No number may occur
@@ -108,25 +141,21 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
         return Err(Failure::absent("no server has a database number"));
     }
     world.premise(Premise::AtLeastOne("second server with a database number"), servers.len() > 1);
+
     servers.sort_by_key(|server| server.database);
-    let share = |users: &[Server]| {
-        let names: Vec<String> = users
-            .iter()
-            .map(|server| format!("{} ({})", server.workload.key(), server.place))
-            .collect();
-        let failure = Failure::violated(format!(
-            "database {} is used by {}",
-            users[0].database.unwrap_or_default(),
-            names.join(" and ")
-        ));
-        failure.standing_at(users.iter().map(|server| server.place.clone()))
-    };
-    Failure::all(
-        servers
-            .chunk_by(|one, other| one.database == other.database)
-            .filter(|users| users.len() > 1)
-            .map(share),
-    )
+    let by_database = servers.chunk_by(|left, right| left.database == right.database);
+    Failure::all(by_database.filter(|users| users.len() > 1).map(shared_database_failure))
+}
+
+/// Returns the failure for two or more servers that use the same database.
+fn shared_database_failure(users: &[Server]) -> Failure {
+    let database = users[0].database.unwrap_or_default();
+    let names: Vec<String> = users
+        .iter()
+        .map(|server| format!("{} ({})", server.workload.key(), server.place))
+        .collect();
+    Failure::violated(format!("database {database} is used by {}", names.join(" and ")))
+        .standing_at(users.iter().map(|server| server.place.clone()))
 }
 
 /// Like the servers, every other workload with `REDIS_HOST` or `REDIS_URL` needs a database of its
@@ -134,40 +163,51 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
 /// has.
 #[then("no other workload uses the database of a server")]
 async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
-    let (set, servers, redis) =
-        (world.stage.set()?, world.stage.databases()?, world.stage.redis()?.workload);
+    let set = world.stage.set()?;
+    let servers = world.stage.databases()?;
+    let redis = world.stage.redis()?.workload;
     world.premise(
         Premise::AtLeastOne("server with a database number"),
         servers.iter().any(|server| server.database.is_some()),
     );
-    let is_known = |key: ObjectKey| {
-        key == redis
-            || servers.iter().any(|server| {
-                server.workload.key() == key
-                    && (server.database.is_some() || server.ports.contains(&CALCULATOR))
-            })
-    };
+
+    let mcp_servers: Vec<ObjectKey> = servers
+        .iter()
+        .filter(|server| is_mcp_server(server))
+        .map(|server| server.workload.key())
+        .collect();
+
     let mut failures = Vec::new();
-    for workload in
-        set.workloads().filter(|workload| workload.lasts() && !is_known(workload.object.key()))
-    {
-        let by_default = || variable(&set, &workload, "REDIS_HOST").map(|(_, place)| (0, place));
-        if let Some((number, place)) = database(&set, &workload).or_else(by_default)
-            && let Some(server) = servers.iter().find(|server| server.database == Some(number))
+    for workload in set.workloads().filter(Workload::lasts) {
+        let key = workload.object.key();
+        if key == redis || mcp_servers.contains(&key) {
+            continue;
+        }
+
+        if let Some((number, place)) = database_or_default(&set, &workload)
+            && let Some(owner) = servers.iter().find(|server| server.database == Some(number))
         {
-            let text = format!(
-                "{} uses database {number}, which belongs to {}",
-                workload.object.key(),
-                server.workload.key()
-            );
-            failures.push(Failure::violated_at(place, text).titled(&format!(
+            let message =
+                format!("{key} uses database {number}, which belongs to {}", owner.workload.key());
+            let title = format!(
                 "{} uses database {number} of {}",
                 workload.object.name(),
-                server.workload.name()
-            )));
+                owner.workload.name()
+            );
+            failures.push(Failure::violated_at(place, message).titled(&title));
         }
     }
     Failure::all(failures)
+}
+
+/// Returns the workload's database and where it is set. With only a `REDIS_HOST`, the database is
+/// 0. Returns `None` if the workload has no Redis settings.
+fn database_or_default(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
+    if let Some(configured) = database(set, workload) {
+        return Some(configured);
+    }
+    let (_, place) = variable(set, workload, "REDIS_HOST")?;
+    Some((0, place))
 }
 
 /// Writes 20 keys for each server, with the address, database and password from the server's own
@@ -175,76 +215,86 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
 #[when("each server's tenants are written to the database that it is configured for")]
 async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
     world.stage.needs_real_databases()?;
-    let all: Vec<(u64, Server)> = world
-        .stage
-        .databases()?
-        .into_iter()
-        .filter_map(|server| Some((server.database?, server)))
-        .collect();
-    if all.len() < 2 {
-        let few = if all.is_empty() { "no server has" } else { "only one server has" };
-        return Err(Failure::absent(format!("{few} a database number, and isolation needs two")));
+    let mut servers = world.stage.databases()?;
+    servers.retain(|server| server.database.is_some());
+    if servers.len() < 2 {
+        let subject = if servers.is_empty() { "no server has" } else { "only one server has" };
+        return Err(Failure::absent(format!(
+            "{subject} a database number, and isolation needs two"
+        )));
     }
-    for (database, server) in &all {
-        // As the server itself would connect, from its namespace.
-        let (name, namespace, mut endpoint) =
-            (server.workload.name(), server.workload.namespace(), server.redis.clone());
-        if endpoint.host.is_empty() {
-            endpoint.host = "redis".into();
-        }
-        if !endpoint.host.contains('.') && namespace != world.stage.redis()?.workload.namespace {
-            endpoint.host = format!("{}.{namespace}", endpoint.host);
-        }
-        endpoint
-            .password
-            .iter()
-            .for_each(|password| world.stage.evidence().secret(password.expose()));
-        endpoint.db = u32::try_from(*database)
-            .map_err(|_| Failure::violated(format!("{name} has the database number {database}")))?;
-        for tenant in 0..20 {
+
+    let mut written = Vec::new();
+    for server in &servers {
+        let Some(database) = server.database else { continue };
+        let name = server.workload.name();
+        let endpoint = redis_endpoint(world, server, database)?;
+        for tenant in 0..KEYS_PER_SERVER {
             world.command(&endpoint, &["SET", &format!("{name}:tenant:{tenant}"), name]).await?;
         }
+        written.push(ServerDatabase { server: name.to_owned(), database });
     }
-    world.state.get_mut::<Written>().0 = all
-        .iter()
-        .map(|(database, server)| (server.workload.name().to_owned(), *database))
-        .collect();
+
+    world.state.get_mut::<WrittenDatabases>().0 = written;
     Ok(())
+}
+
+/// Returns the endpoint that the server itself would connect to, from its own namespace. Also marks
+/// its password as a secret, so that the evidence does not show it.
+fn redis_endpoint(world: &World, server: &Server, database: u64) -> Step<Endpoint> {
+    let mut endpoint = server.redis.clone();
+    if endpoint.host.is_empty() {
+        endpoint.host = "redis".into();
+    }
+    let namespace = server.workload.namespace();
+    if !endpoint.host.contains('.') && namespace != world.stage.redis()?.workload.namespace {
+        endpoint.host = format!("{}.{namespace}", endpoint.host);
+    }
+
+    if let Some(password) = &endpoint.password {
+        world.stage.evidence().secret(password.expose());
+    }
+
+    let name = server.workload.name();
+    endpoint.db = u32::try_from(database)
+        .map_err(|_| Failure::violated(format!("{name} has the database number {database}")))?;
+    Ok(endpoint)
 }
 
 /// Lists the keys in each server's database. Only the server's own 20 keys from the earlier step
 /// may be there. Unsafe fix: Give each server a `REDIS_DB` of its own.
 #[then("no server sees the keys of another")]
 async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
-    let servers = world.state.get::<Written>().0.clone();
-    if servers.is_empty() {
+    let written = world.state.get::<WrittenDatabases>().0.clone();
+    if written.is_empty() {
         return Err(Failure::broken("no server's keys were written by an earlier step"));
     }
+
     let mut failures = Vec::new();
-    for (server, database) in &servers {
+    for ServerDatabase { server, database } in &written {
         let keys = world.keys(*database, "*").await?;
-        let own = keys.iter().filter(|key| key.starts_with(&format!("{server}:"))).count();
-        if own != 20 {
+
+        let own_count = keys.iter().filter(|key| is_key_of(key, server)).count();
+        if own_count != KEYS_PER_SERVER {
             failures.push(Failure::violated(format!(
-                "{server} sees {own} of its own 20 keys in database {database}"
+                "{server} sees {own_count} of its own {KEYS_PER_SERVER} keys in database {database}"
             )));
         }
-        let is_foreign = |key: &&String| {
-            servers
-                .iter()
-                .any(|(other, _)| other != server && key.starts_with(&format!("{other}:")))
-        };
-        if let Some(key) = keys.iter().find(is_foreign) {
-            let places = world
-                .stage
-                .databases()?
-                .into_iter()
-                .filter(|other| other.database == Some(*database));
-            failures.push(
-                Failure::violated(format!("{server} sees {key} in database {database}"))
-                    .standing_at(places.map(|other| other.place)),
-            );
+
+        if let Some(key) = keys.iter().find(|key| is_key_of_another(key, server, &written)) {
+            let mut users = world.stage.databases()?;
+            users.retain(|user| user.database == Some(*database));
+            let failure = Failure::violated(format!("{server} sees {key} in database {database}"));
+            failures.push(failure.standing_at(users.into_iter().map(|user| user.place)));
         }
     }
     Failure::all(failures)
+}
+
+fn is_key_of(key: &str, server: &str) -> bool {
+    key.starts_with(&format!("{server}:"))
+}
+
+fn is_key_of_another(key: &str, server: &str, written: &[ServerDatabase]) -> bool {
+    written.iter().any(|other| other.server != server && is_key_of(key, &other.server))
 }

@@ -1,5 +1,8 @@
-//! Steps that compare a Markdown table with a document or with the manifests. Headings and spelling
-//! are the team's own.
+//! Steps that check the Markdown table in which a team lists the databases and ports of its
+//! servers.
+//!
+//! The table is compared with one in the scenario, or with the manifests. Teams choose their own
+//! headings and spelling, so columns and rows are matched loosely.
 
 use crate::{
     manifest::{Place, words},
@@ -7,215 +10,291 @@ use crate::{
         runbook::{Document, Row, Table},
         steps::{Failure, Step, World, phrase::rows},
     },
+    systems::mcp::workloads::Server,
 };
 use cucumber::{gherkin, then};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
+/// The heading of the column with database numbers, as scenarios write it.
 const DATABASE: &str = "Redis DB";
+/// The heading of the column with ports, as scenarios write it.
 const PORT: &str = "Port";
-/// Words of a row that only reserves a number.
-const UNASSIGNED: [&str; 9] =
+
+/// The numbers that are taken for databases.
+const DATABASE_NUMBERS: Range<u64> = 0..80;
+/// The numbers that are taken for ports.
+const PORT_NUMBERS: Range<u64> = 80..65536;
+/// A column with this number lists the port of Redis, not that of a server.
+const REDIS_PORT: u64 = 6379;
+
+/// A row with one of these words only reserves a number.
+const UNASSIGNED_WORDS: [&str; 9] =
     ["available", "free", "unused", "next", "new", "reserved", "future", "tbd", "unassigned"];
 
-/// The number in a cell such as `3` or `DB 3`.
-fn number(cell: &str) -> Option<u64> {
+/// Returns the first number in a cell such as `3` or `DB 3`.
+fn number_in(cell: &str) -> Option<u64> {
     cell.split(|letter: char| !letter.is_ascii_digit()).find_map(|digits| digits.parse().ok())
 }
 
-/// The column with this heading. Database numbers and ports are recognised under other headings
-/// too.
-fn column(table: &Table, heading: &str) -> Option<usize> {
-    let (names, range): (&[&str], _) = match heading {
-        DATABASE => (&["db", "database"], 0..80),
-        PORT => (&["port"], 80..65536),
+fn has_word(text: &str, wanted: &[&str]) -> bool {
+    words(text).iter().any(|word| wanted.contains(&word.as_str()))
+}
+
+/// Returns the index of the column with this heading. Database numbers and ports are recognised
+/// under other headings too.
+fn find_column(table: &Table, heading: &str) -> Option<usize> {
+    let (keywords, range): (&[&str], Range<u64>) = match heading {
+        DATABASE => (&["db", "database"], DATABASE_NUMBERS),
+        PORT => (&["port"], PORT_NUMBERS),
         _ => return table.header.iter().position(|cell| words(cell) == words(heading)),
     };
-    let fits = |index: &usize| {
-        let numbers: BTreeSet<u64> =
-            table.rows.iter().filter_map(|row| number(row.cell(*index))).collect();
-        !numbers.is_empty()
-            && numbers.iter().all(|number| range.contains(number) && *number != 6379)
-    };
-    let is_named = |index: &usize| {
-        words(&table.header[*index]).iter().any(|word| names.contains(&word.as_str()))
-    };
-    let fitting: Vec<usize> = (0..table.header.len()).filter(fits).collect();
-    table
-        .column(heading)
-        .or(fitting.iter().copied().find(is_named))
-        .or(fitting.first().copied().filter(|_| fitting.len() == 1))
+    if let Some(exact) = table.column(heading) {
+        return Some(exact);
+    }
+
+    // Among the columns with plausible numbers, take the only one, or the first with a keyword.
+    let candidates: Vec<usize> =
+        (0..table.header.len()).filter(|index| has_numbers_in(table, *index, &range)).collect();
+    if let [only] = candidates[..] {
+        return Some(only);
+    }
+    candidates.into_iter().find(|index| has_word(&table.header[*index], keywords))
 }
 
-/// The row with the shortest cell that contains the name: `minio` is found in `mcp-minio-server`
-/// and in `MinIO`.
-fn row<'a>(table: &'a Table, heading: &str, name: &str) -> Option<&'a Row> {
-    let exact = table
-        .column(heading)
-        .and_then(|index| table.rows.iter().find(|row| row.cell(index) == name));
+/// Whether the column has numbers, and all of them are in the range and are not Redis' port.
+fn has_numbers_in(table: &Table, column: usize, range: &Range<u64>) -> bool {
+    let numbers: Vec<u64> =
+        table.rows.iter().filter_map(|row| number_in(row.cell(column))).collect();
+    !numbers.is_empty()
+        && numbers.iter().all(|number| range.contains(number) && *number != REDIS_PORT)
+}
+
+/// Returns the row that has exactly this name under the heading, or else the row with the shortest
+/// cell that contains the name: `minio` is found in `mcp-minio-server` and in `MinIO`.
+fn find_row<'a>(table: &'a Table, heading: &str, name: &str) -> Option<&'a Row> {
+    if let Some(column) = table.column(heading)
+        && let Some(row) = table.rows.iter().find(|row| row.cell(column) == name)
+    {
+        return Some(row);
+    }
+
+    // A name with a number in it must match exactly.
     let name = words(name).concat();
-    let cells = table
-        .rows
-        .iter()
-        .flat_map(|row| row.cells.iter().map(move |cell| (words(cell).concat(), row)));
-    let similar = cells
-        .filter(|(cell, _)| number(&name).is_none() && cell.contains(&name))
-        .min_by_key(|(cell, _)| cell.len());
-    exact.or(similar.map(|(_, row)| row))
+    if number_in(&name).is_some() {
+        return None;
+    }
+
+    let mut similar = Vec::new();
+    for row in &table.rows {
+        for cell in &row.cells {
+            let cell = words(cell).concat();
+            if cell.contains(&name) {
+                similar.push((cell.len(), row));
+            }
+        }
+    }
+    similar.into_iter().min_by_key(|(length, _)| *length).map(|(_, row)| row)
 }
 
-/// Compares the page's best-fitting table with the expected one, whose first column names the rows.
-/// Returns the columns that it lacks.
-fn compare(page: &Document, expected: &[Vec<String>]) -> Step<Vec<String>> {
-    let [header, expected @ ..] = expected else {
+/// The table below a step. Its first column names the rows, and the other columns hold values.
+struct ExpectedTable<'a> {
+    header: &'a [String],
+    rows: &'a [Vec<String>],
+}
+
+impl ExpectedTable<'_> {
+    fn name_heading(&self) -> &str {
+        &self.header[0]
+    }
+
+    fn value_headings(&self) -> &[String] {
+        &self.header[1..]
+    }
+
+    /// Returns the page's table that has the most expected columns, and then the most expected
+    /// rows. The first wins a tie.
+    fn best_match<'page>(&self, page: &'page Document) -> Option<&'page Table> {
+        page.tables.iter().filter(|table| self.could_be(table)).min_by_key(|table| {
+            (self.missing_columns(table).len(), Reverse(self.count_rows(table)))
+        })
+    }
+
+    /// Whether the table is similar enough to be the expected one.
+    fn could_be(&self, table: &Table) -> bool {
+        // A page about database numbers need not list ports.
+        let port_is_optional = self.header.len() > 2;
+        let has_columns =
+            self.missing_columns(table).iter().all(|heading| port_is_optional && heading == PORT);
+        let has_names = self.count_rows(table) > 0 || table.column(self.name_heading()).is_some();
+        has_columns && has_names
+    }
+
+    /// Returns the headings of the expected values for which the table has no column.
+    fn missing_columns(&self, table: &Table) -> Vec<String> {
+        let headings = self.value_headings().iter();
+        headings.filter(|heading| find_column(table, heading).is_none()).cloned().collect()
+    }
+
+    /// Counts the expected rows that the table has.
+    fn count_rows(&self, table: &Table) -> usize {
+        let heading = self.name_heading();
+        self.rows.iter().filter(|cells| find_row(table, heading, &cells[0]).is_some()).count()
+    }
+
+    /// Returns the failure for an expected row that the table lacks, or `None` if it may lack it.
+    fn missing_row(&self, table: &Table, cells: &[String]) -> Option<Failure> {
+        // A page about database numbers need not list a server without a database.
+        let mut columns = self.header.iter().zip(cells);
+        if columns.any(|(heading, cell)| heading == DATABASE && number_in(cell).is_none()) {
+            return None;
+        }
+
+        let message = format!("the table has no row for {}", cells[0]);
+        let failure = Failure::violated_at(table.place.clone(), message);
+        Some(failure.fixed_by(format!("Add the row `{}`.", cells.join(" | "))))
+    }
+
+    /// Returns a failure for each cell of the table's row that differs from the expected one.
+    fn wrong_cells(&self, table: &Table, row: &Row, cells: &[String]) -> Vec<Failure> {
+        let name = &cells[0];
+        let mut failures = Vec::new();
+        for (heading, expected) in self.header.iter().zip(cells).skip(1) {
+            let Some(column) = find_column(table, heading) else { continue };
+            let actual = row.cell(column);
+
+            let is_same = match heading.as_str() {
+                DATABASE | PORT => number_in(actual) == number_in(expected),
+                _ => actual == expected,
+            };
+            if !is_same {
+                let message = format!(
+                    "the table says {actual} under {heading} for {name} where the document says \
+                     {expected}"
+                );
+                let fix = format!("Write {expected} under {heading} for {name}.");
+                failures.push(Failure::violated_at(row.place.clone(), message).fixed_by(fix));
+            }
+        }
+        failures
+    }
+
+    /// Returns a failure for each name or number that is repeated in a column of the table.
+    fn duplicates(&self, table: &Table, column: usize) -> Vec<Failure> {
+        let is_name_column = table.header[column] == self.name_heading();
+        let mut failures = Vec::new();
+        let mut rows_by_cell: BTreeMap<&str, &Row> = BTreeMap::new();
+        for row in &table.rows {
+            let cell = row.cell(column);
+            let must_be_unique = is_name_column || number_in(cell).is_some();
+            if must_be_unique && let Some(earlier) = rows_by_cell.insert(cell, row) {
+                let message =
+                    format!("the table says {cell} a second time, after {}", earlier.place);
+                let failure = Failure::violated_at(row.place.clone(), message)
+                    .titled(&format!("the table has {cell} in two rows"))
+                    .fixed_by(format!("Let only one row have {cell}."));
+                failures.push(failure);
+            }
+        }
+        failures
+    }
+}
+
+/// Compares the page's best-fitting table with the table below a step. Returns the headings of the
+/// optional columns that the page's table lacks.
+fn compare(page: &Document, step_table: &[Vec<String>]) -> Step<Vec<String>> {
+    let [header, body @ ..] = step_table else {
         return Err(Failure::broken("the step needs a table"));
     };
-    let columns = |table: &Table| {
-        header[1..].iter().filter(|heading| column(table, heading).is_some()).count()
-    };
-    let matches = |table: &Table| {
-        expected.iter().filter(|cells| row(table, &header[0], &cells[0]).is_some()).count()
-    };
-    // A page about database numbers need not list ports.
-    let is_complete = |table: &&Table| {
-        header[1..]
-            .iter()
-            .all(|heading| column(table, heading).is_some() || heading == PORT && header.len() > 2)
-    };
-    let candidates = page
-        .tables
-        .iter()
-        .filter(is_complete)
-        .filter(|table| matches(table) > 0 || table.column(&header[0]).is_some());
-    let Some(table) =
-        candidates.min_by_key(|table| std::cmp::Reverse((columns(table), matches(table))))
-    else {
+    let expected = ExpectedTable { header, rows: body };
+
+    let Some(table) = expected.best_match(page) else {
         return Err(Failure::skipped(format!(
             "{} has no table with columns like {}",
             page.file.display(),
             header.join(", ")
         )));
     };
+
     let mut failures = Vec::new();
-    for cells in expected {
-        let Some(found) = row(table, &header[0], &cells[0]) else {
-            // Nor need it list a server without a database.
-            if header
-                .iter()
-                .zip(cells)
-                .any(|(heading, cell)| heading == DATABASE && number(cell).is_none())
-            {
-                continue;
-            }
-            let failure = Failure::violated_at(
-                table.place.clone(),
-                format!("the table has no row for {}", cells[0]),
-            );
-            failures.push(failure.fixed_by(format!("Add the row `{}`.", cells.join(" | "))));
-            continue;
-        };
-        for (heading, expected) in header.iter().zip(cells).skip(1) {
-            let Some(says) = column(table, heading).map(|index| found.cell(index)) else {
-                continue;
-            };
-            let is_same = if [DATABASE, PORT].contains(&heading.as_str()) {
-                number(says) == number(expected)
-            } else {
-                says == expected
-            };
-            if !is_same {
-                let text = format!(
-                    "the table says {says} under {heading} for {} where the document says \
-                     {expected}",
-                    cells[0]
-                );
-                let change = format!("Write {expected} under {heading} for {}.", cells[0]);
-                failures.push(Failure::violated_at(found.place.clone(), text).fixed_by(change));
-            }
+    for cells in expected.rows {
+        match find_row(table, expected.name_heading(), &cells[0]) {
+            Some(row) => failures.extend(expected.wrong_cells(table, row, cells)),
+            None => failures.extend(expected.missing_row(table, cells)),
         }
     }
-    for index in header.iter().filter_map(|heading| column(table, heading)) {
-        let mut seen: BTreeMap<&str, &Row> = BTreeMap::new();
-        for row in table
-            .rows
-            .iter()
-            .filter(|row| number(row.cell(index)).is_some() || table.header[index] == header[0])
-        {
-            if let Some(other) = seen.insert(row.cell(index), row) {
-                let text = format!(
-                    "the table says {} a second time, after {}",
-                    row.cell(index),
-                    other.place
-                );
-                failures.push(
-                    Failure::violated_at(row.place.clone(), text)
-                        .titled(&format!("the table has {} in two rows", row.cell(index)))
-                        .fixed_by(format!("Let only one row have {}.", row.cell(index))),
-                );
-            }
-        }
+    for column in header.iter().filter_map(|heading| find_column(table, heading)) {
+        failures.extend(expected.duplicates(table, column));
     }
     Failure::all(failures)?;
-    Ok(header[1..].iter().filter(|heading| column(table, heading).is_none()).cloned().collect())
+
+    Ok(expected.missing_columns(table))
 }
 
-/// The number that the page calls the next available, and its line.
+/// Returns the database that the page calls the next available, and the number of that line.
 fn stated_next(text: &str) -> Option<(u64, u64)> {
-    text.lines().zip(1..).find_map(|(line, number)| {
-        let words = words(line);
-        let start = words.windows(2).position(|pair| {
-            pair[0] == "next" && ["available", "free", "unused"].contains(&pair[1].as_str())
-        })?;
-        let is_filler = |word: &&String| {
-            ["redis", "db", "database", "number", "index", "is", "currently"]
-                .contains(&word.as_str())
-        };
-        let mut rest = words[start + 2..].iter().skip_while(is_filler);
-        let next = rest.next()?.trim_start_matches("db").parse().ok()?;
-        // `(0-15)` is a range.
-        rest.next().is_none_or(|word| word.parse::<u64>().is_err()).then_some((next, number))
-    })
+    text.lines().zip(1..).find_map(|(line, line_number)| Some((next_in_line(line)?, line_number)))
 }
 
-/// The database that a reader of the page would take next. Neither the page nor a server may have
-/// it.
-async fn next_database(world: &mut World, name: &str) -> Step<(u64, Place)> {
-    let (path, text) = world.stage.tree_file(name).await?;
+/// Returns the number in a line such as "The next free database is 4."
+fn next_in_line(line: &str) -> Option<u64> {
+    const FREE: [&str; 3] = ["available", "free", "unused"];
+    const FILLERS: [&str; 7] = ["redis", "db", "database", "number", "index", "is", "currently"];
+
+    let words = words(line);
+    let start =
+        words.windows(2).position(|pair| pair[0] == "next" && FREE.contains(&pair[1].as_str()))?;
+    let mut rest = words[start + 2..].iter().skip_while(|word| FILLERS.contains(&word.as_str()));
+    let number: u64 = rest.next()?.trim_start_matches("db").parse().ok()?;
+
+    // Two numbers in a row, as in `(0-15)`, are a range.
+    let is_range = rest.next().is_some_and(|word| word.parse::<u64>().is_ok());
+    if is_range { None } else { Some(number) }
+}
+
+/// The database that a reader of a page would give to the next server.
+struct NextDatabase {
+    number: u64,
+    /// The line that states the number, or else the table from which it follows.
+    place: Place,
+}
+
+/// Reads the next database from a Markdown file. Fails if a server or a row of the table has it.
+async fn next_database(world: &mut World, file_name: &str) -> Step<NextDatabase> {
+    let (path, text) = world.stage.tree_file(file_name).await?;
     let page = Document::parse(&text, &path);
-    let table = page.tables.iter().find_map(|table| Some((table, column(table, DATABASE)?)));
-    let is_assigned = |row: &&Row| {
-        !words(&row.cells.join(" ")).iter().any(|word| UNASSIGNED.contains(&word.as_str()))
+    let table = page.tables.iter().find(|table| find_column(table, DATABASE).is_some());
+    let assigned = table.map(assigned_databases).unwrap_or_default();
+
+    let next = if let Some((number, line)) = stated_next(&text) {
+        NextDatabase { number, place: Place { line, ..Place::of_file(&path) } }
+    } else if let Some(table) = table {
+        let number = assigned.iter().max().map_or(0, |highest| highest + 1);
+        NextDatabase { number, place: table.place.clone() }
+    } else {
+        let reason = format!("{} has no table of database numbers", path.display());
+        return Err(Failure::skipped(reason));
     };
-    let listed: Vec<u64> = table
+
+    let servers = world.stage.databases()?;
+    let owner = match servers.iter().find(|server| server.database == Some(next.number)) {
+        Some(server) => server.workload.key().to_string(),
+        None if assigned.contains(&next.number) => "a row of the table".to_owned(),
+        None => return Ok(next),
+    };
+    let message =
+        format!("by this page the next available database is {}, but {owner} has it", next.number);
+    Err(Failure::violated_at(next.place, message))
+}
+
+/// Returns the database numbers in the table, without those that are only reserved.
+fn assigned_databases(table: &Table) -> Vec<u64> {
+    let Some(column) = find_column(table, DATABASE) else { return Vec::new() };
+    table
+        .rows
         .iter()
-        .flat_map(|(table, index)| {
-            table.rows.iter().filter(is_assigned).filter_map(|row| number(row.cell(*index)))
-        })
-        .collect();
-    let (next, place) = match (stated_next(&text), table) {
-        (Some((next, line)), _) => (next, Place { line, ..Place::of_file(&path) }),
-        (None, Some((table, _))) => {
-            (listed.iter().max().map_or(0, |last| last + 1), table.place.clone())
-        }
-        (None, None) => {
-            return Err(Failure::skipped(format!(
-                "{} has no table of database numbers",
-                path.display()
-            )));
-        }
-    };
-    let user = world
-        .stage
-        .databases()?
-        .into_iter()
-        .find(|server| server.database == Some(next))
-        .map(|server| server.workload.key().to_string());
-    match user.or_else(|| listed.contains(&next).then(|| "a row of the table".to_owned())) {
-        Some(user) => Err(Failure::violated_at(
-            place,
-            format!("by this page the next available database is {next}, but {user} has it"),
-        )),
-        None => Ok((next, place)),
-    }
+        .filter(|row| !has_word(&row.cells.join(" "), &UNASSIGNED_WORDS))
+        .filter_map(|row| number_in(row.cell(column)))
+        .collect()
 }
 
 /// Compares a table in this Markdown file, which belongs to the manifests, with the table below the
@@ -223,7 +302,9 @@ async fn next_database(world: &mut World, name: &str) -> Step<(u64, Place)> {
 #[then(expr = "the table in {string} reads")]
 async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) -> Step {
     let (path, text) = world.stage.tree_file(&name).await?;
-    for heading in compare(&Document::parse(&text, &path), &rows(step)?)? {
+    let page = Document::parse(&text, &path);
+    let missing_columns = compare(&page, &rows(step)?)?;
+    for heading in missing_columns {
         world.stage.note(format!("the table in {name} has no column like {heading}"));
     }
     Ok(())
@@ -240,14 +321,14 @@ async fn the_next_available_is_not_in_use(world: &mut World, name: String) -> St
 /// yet. Fix: Name {2} as the next database in {1}.
 #[then(expr = "the next available database in {string} is {int}")]
 async fn the_next_available_is(world: &mut World, name: String, expected: u64) -> Step {
-    match next_database(world, &name).await? {
-        (next, _) if next == expected => Ok(()),
-        (next, place) => Err(Failure::violated_at(
-            place,
-            format!("the next is said to be {next}, where the document says {expected}"),
-        )
-        .titled(&format!("the page names {next} as the next free database, expected {expected}"))),
+    let NextDatabase { number, place } = next_database(world, &name).await?;
+    if number == expected {
+        return Ok(());
     }
+
+    let message = format!("the next is said to be {number}, where the document says {expected}");
+    let title = format!("the page names {number} as the next free database, expected {expected}");
+    Err(Failure::violated_at(place, message).titled(&title))
 }
 
 /// The database numbers and ports in this Markdown file must agree with the manifests of every
@@ -256,49 +337,66 @@ async fn the_next_available_is(world: &mut World, name: String, expected: u64) -
 async fn the_table_matches_the_manifests(world: &mut World, name: String) -> Step {
     let (path, text) = world.stage.tree_file(&name).await?;
     let page = Document::parse(&text, &path);
-    let Some((table, database, port)) = page
-        .tables
-        .iter()
-        .find_map(|table| Some((table, column(table, DATABASE)?, column(table, PORT)?)))
-    else {
-        return Err(Failure::skipped(format!(
-            "{} has no table with database numbers and ports",
-            path.display()
-        )));
+    let Some(table) = page.tables.iter().find_map(ServerTable::from_table) else {
+        let reason = format!("{} has no table with database numbers and ports", path.display());
+        return Err(Failure::skipped(reason));
     };
+
     let mut failures = Vec::new();
     for server in world.stage.databases()? {
         let Some(used) = server.database else { continue };
-        let workload = server.workload.key();
-        let failure = match table
-            .rows
-            .iter()
-            .find(|row| number(row.cell(port)).is_some_and(|port| server.ports.contains(&port)))
-        {
-            Some(row) if number(row.cell(database)) == Some(used) => continue,
-            Some(row) => {
-                let seen = format!(
-                    "{workload} uses database {used}, where {} says {}",
-                    row.place,
-                    row.cell(database)
-                );
-                Failure::violated_at(server.place, seen)
-                    .titled(&format!(
-                        "{} uses database {used}, and the table of databases gives it another",
-                        workload.name
-                    ))
-                    .fixed_by(format!("Write database {used} into the row of {}.", workload.name))
-            }
-            None => {
-                let seen = format!("{name} has no row for {workload}, which uses database {used}");
-                Failure::violated_at(world.stage.original_place(table.place.clone()), seen)
-                    .titled(&format!("the table of databases has no row for {}", workload.name))
-                    .fixed_by(format!("Add a row for {} to {name}.", workload.name))
-            }
+        let key = server.workload.key();
+        let server_name = &key.name;
+
+        let Some(row) = table.row_for(&server) else {
+            let place = world.stage.original_place(table.table.place.clone());
+            let message = format!("{name} has no row for {key}, which uses database {used}");
+            let failure = Failure::violated_at(place, message)
+                .titled(&format!("the table of databases has no row for {server_name}"))
+                .fixed_by(format!("Add a row for {server_name} to {name}."));
+            failures.push(failure);
+            continue;
         };
-        failures.push(failure);
+
+        let listed = row.cell(table.database_column);
+        if number_in(listed) != Some(used) {
+            let message = format!("{key} uses database {used}, where {} says {listed}", row.place);
+            let title = format!(
+                "{server_name} uses database {used}, and the table of databases gives it another"
+            );
+            let failure = Failure::violated_at(server.place, message)
+                .titled(&title)
+                .fixed_by(format!("Write database {used} into the row of {server_name}."));
+            failures.push(failure);
+        }
     }
     Failure::all(failures)
+}
+
+/// A Markdown table that has both database numbers and ports.
+struct ServerTable<'a> {
+    table: &'a Table,
+    database_column: usize,
+    port_column: usize,
+}
+
+impl<'a> ServerTable<'a> {
+    /// Returns `None` if the table lacks one of the two columns.
+    fn from_table(table: &'a Table) -> Option<Self> {
+        Some(Self {
+            table,
+            database_column: find_column(table, DATABASE)?,
+            port_column: find_column(table, PORT)?,
+        })
+    }
+
+    /// Returns the first row that has one of the server's ports.
+    fn row_for(&self, server: &Server) -> Option<&'a Row> {
+        self.table.rows.iter().find(|row| {
+            let port = number_in(row.cell(self.port_column));
+            port.is_some_and(|port| server.ports.contains(&port))
+        })
+    }
 }
 
 #[cfg(test)]

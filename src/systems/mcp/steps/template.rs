@@ -1,65 +1,100 @@
-//! Adds a server from the tree's template by the document's steps, for trees without a runbook.
+//! The step that adds an MCP server from the project's template, as the design document describes.
+//! It is for projects that have no runbook for this.
 
 use super::tenants::Register;
 use crate::{
-    manifest::{ManifestSet, Object, Place, words},
+    manifest::{ManifestSet, Object, ObjectKey, Place, words},
     plan::spec::declare,
     scenario::steps::{Failure, Step, World},
     systems::mcp::workloads,
 };
 use cucumber::when;
 use serde_json::json;
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
+/// The path of the manifest template for a new server.
 pub(in crate::systems::mcp) const TEMPLATE: &str = "template/k8s/deployment.yaml";
 
-/// Replaces `<NAME>`, `{{NAME}}`, `${NAME}` and `__NAME__`, by what each name mentions.
+/// The highest database and port that the document assigns. A new server gets higher ones.
+const LAST_DOCUMENTED_DATABASE: u64 = 2;
+const LAST_DOCUMENTED_PORT: u64 = 8003;
+
+/// The opening and closing delimiters of each style of placeholder.
+const DELIMITERS: [(&str, &str); 4] = [("<", ">"), ("{{", "}}"), ("${", "}"), ("__", "__")];
+
+/// Replaces the placeholders `<NAME>`, `{{NAME}}`, `${NAME}` and `__NAME__`.
 fn fill(template: &str, server: &str, port: u64, database: u64) -> String {
-    let value = |name: &str| {
-        let mentions =
-            |wanted: &[&str]| words(name).iter().any(|word| wanted.contains(&word.as_str()));
-        let is_name = name.contains(char::is_alphabetic)
-            && name.chars().all(|letter| letter.is_alphanumeric() || "-_. ".contains(letter));
-        is_name.then(|| {
-            match (
-                mentions(&["port"]),
-                mentions(&["db", "database", "number", "n"]),
-                mentions(&["namespace"]),
-            ) {
-                (true, ..) => port.to_string(),
-                (_, true, _) => database.to_string(),
-                (.., true) => "mcp".to_owned(),
-                _ => server.to_owned(),
-            }
-        })
-    };
-    [("<", ">"), ("{{", "}}"), ("${", "}"), ("__", "__")].into_iter().fold(
-        template.to_owned(),
-        |text, (open, close)| {
-            let (mut filled, mut rest) = (String::new(), text.as_str());
-            while let Some((before, after)) = rest.split_once(open) {
-                let placeholder =
-                    after.split_once(close).and_then(|(name, after)| Some((value(name)?, after)));
-                let (replacement, after) = placeholder.unwrap_or((open.to_owned(), after));
-                filled = filled + before + &replacement;
-                rest = after;
-            }
-            filled + rest
-        },
-    )
+    let values = TemplateValues { server, port, database };
+    let mut text = template.to_owned();
+    for (open, close) in DELIMITERS {
+        text = values.replace_placeholders(&text, open, close);
+    }
+    text
 }
 
-/// Sets `REDIS_DB` wherever the object has it.
+/// The settings of the new server.
+struct TemplateValues<'a> {
+    server: &'a str,
+    port: u64,
+    database: u64,
+}
+
+impl TemplateValues<'_> {
+    /// Replaces the placeholders of one style. Other uses of the delimiters are left as they are.
+    fn replace_placeholders(&self, text: &str, open: &str, close: &str) -> String {
+        let mut filled = String::new();
+        let mut rest = text;
+        while let Some((before, after_open)) = rest.split_once(open) {
+            filled.push_str(before);
+            if let Some((name, after_close)) = after_open.split_once(close)
+                && is_placeholder_name(name)
+            {
+                filled.push_str(&self.value_for(name));
+                rest = after_close;
+            } else {
+                filled.push_str(open);
+                rest = after_open;
+            }
+        }
+        filled + rest
+    }
+
+    /// Chooses a placeholder's value by the words in its name. The default is the server's name.
+    fn value_for(&self, placeholder: &str) -> String {
+        if has_word(placeholder, &["port"]) {
+            self.port.to_string()
+        } else if has_word(placeholder, &["db", "database", "number", "n"]) {
+            self.database.to_string()
+        } else if has_word(placeholder, &["namespace"]) {
+            "mcp".to_owned()
+        } else {
+            self.server.to_owned()
+        }
+    }
+}
+
+fn is_placeholder_name(text: &str) -> bool {
+    text.contains(char::is_alphabetic)
+        && text.chars().all(|letter| letter.is_alphanumeric() || "-_. ".contains(letter))
+}
+
+fn has_word(text: &str, wanted: &[&str]) -> bool {
+    words(text).iter().any(|word| wanted.contains(&word.as_str()))
+}
+
+/// Sets `REDIS_DB` wherever the object has it: in a container's `env`, or in a ConfigMap's `data`.
 fn set_database(object: &mut Object, database: u64) {
-    let containers = object.items_at("/spec/template/spec/containers");
-    let variables = containers.flat_map(|(container, _)| {
-        object.items_at(&format!("{container}/env")).collect::<Vec<_>>()
-    });
-    let pointers: Vec<String> = variables
-        .filter(|(_, variable)| variable["name"] == "REDIS_DB")
-        .map(|(pointer, _)| pointer + "/value")
-        .collect();
-    for pointer in pointers.iter().map(String::as_str).chain(["/data/REDIS_DB"]) {
+    let mut pointers = Vec::new();
+    for (container, _) in object.items_at("/spec/template/spec/containers") {
+        for (pointer, variable) in object.items_at(&format!("{container}/env")) {
+            if variable["name"] == "REDIS_DB" {
+                pointers.push(pointer + "/value");
+            }
+        }
+    }
+    pointers.push("/data/REDIS_DB".to_owned());
+
+    for pointer in &pointers {
         if let Some(value) = object.json.pointer_mut(pointer) {
             *value = json!(database.to_string());
         }
@@ -72,71 +107,110 @@ declare!(a_server_is_added_from_the_template: MayAddPods, MayAddObjects);
 #[when(expr = "the server {string} is added from the template")]
 async fn a_server_is_added_from_the_template(world: &mut World, name: String) -> Step {
     let (path, template) = world.stage.tree_file(TEMPLATE).await?;
-    let (servers, namespace) = (world.stage.databases()?, world.stage.redis()?.workload.namespace);
-    let database = servers.iter().filter_map(|server| server.database).fold(2, u64::max) + 1;
-    let port = servers.iter().flat_map(|server| server.ports.clone()).fold(8003, u64::max) + 1;
-    let unfilled = |problem: String| {
-        Failure::skipped(format!(
-            "the template could not be filled in: {problem}; write its placeholders as \
-             <server-name>, <port> and <redis-db>"
-        ))
-    };
+    let servers = world.stage.databases()?;
+    let namespace = world.stage.redis()?.workload.namespace;
+
+    let used_databases = servers.iter().filter_map(|server| server.database);
+    let database = used_databases.fold(LAST_DOCUMENTED_DATABASE, u64::max) + 1;
+    let used_ports = servers.iter().flat_map(|server| server.ports.clone());
+    let port = used_ports.fold(LAST_DOCUMENTED_PORT, u64::max) + 1;
+
     let mut added = ManifestSet::parse(&fill(&template, &name, port, database), &path)
-        .map_err(|error| unfilled(error.to_string()))?;
-    for (number, place) in
-        added.workloads().filter_map(|workload| workloads::database(&added, &workload))
-    {
-        if let Some(server) = servers.iter().find(|server| server.database == Some(number)) {
-            world.warn(Failure::violated_at(
-                place,
-                format!(
-                    "the template has database {number}, which belongs to {}",
-                    server.workload.key()
-                ),
-            ))?;
-        }
-    }
+        .map_err(|error| cannot_fill(&error.to_string()))?;
+    warn_about_taken_databases(world, &added, &servers)?;
     for object in &mut added.objects {
-        set_database(object, database);
-        // A kustomization would add the namespace.
-        if object.namespace() == "default" {
-            object.json["metadata"]["namespace"] = json!(namespace);
-        }
-        if let Some(refusal) = object.refusals().first() {
-            return Err(unfilled(format!("{}, at {}", refusal.reason, refusal.place)));
-        }
+        prepare_object(object, database, &namespace)?;
     }
+
     let mut set = world.stage.written()?.as_ref().clone();
     set.objects.extend(added.objects.iter().cloned());
     world.stage.adopt_set(Arc::new(set)).await?;
-    let is_new = |key| added.get(&key).is_some();
-    let Some(server) = world
-        .stage
-        .databases()?
-        .into_iter()
-        .find(|server| is_new(server.workload.key()) && server.database.is_some())
-    else {
-        return Err(Failure::violated_at(
-            Place::of_file(&path),
-            "the template has no workload with a Service and a REDIS_DB",
-        ));
-    };
+
+    let server = find_added_server(world, &added, &path)?;
+    let key = server.workload.key();
     if !server.workload.name().contains(&name) {
-        return Err(unfilled(format!("the name of {} has no placeholder", server.workload.key())));
+        return Err(cannot_fill(&format!("the name of {key} has no placeholder")));
     }
-    let mut objects = world.stage.set()?.objects.clone();
-    objects.retain(|object| is_new(object.key()));
-    for workload in objects.iter_mut().filter(|object| object.key() == server.workload.key()) {
-        workload.json["spec"]["replicas"] = json!(0);
-    }
-    let applied = world.stage.target().await?.apply(&objects).await?;
-    world.stage.also_applied(&applied);
+    apply_without_pods(world, &added, &key).await?;
+
     world.stage.note(format!(
-        "{} was made from {}, with database {database} and port {port}",
-        server.workload.key(),
+        "{key} was made from {}, with database {database} and port {port}",
         path.display()
     ));
-    world.state.get_mut::<Register>().from_template = Some(server.workload.key());
+    world.state.get_mut::<Register>().from_template = Some(key);
+    Ok(())
+}
+
+/// Returns the failure that skips the scenario because the template is not understood.
+fn cannot_fill(problem: &str) -> Failure {
+    Failure::skipped(format!(
+        "the template could not be filled in: {problem}; write its placeholders as \
+         <server-name>, <port> and <redis-db>"
+    ))
+}
+
+/// Warns if the template hard-codes the database of an existing server.
+fn warn_about_taken_databases(
+    world: &mut World,
+    added: &ManifestSet,
+    servers: &[workloads::Server],
+) -> Step {
+    for workload in added.workloads() {
+        if let Some((number, place)) = workloads::database(added, &workload)
+            && let Some(owner) = servers.iter().find(|server| server.database == Some(number))
+        {
+            let message = format!(
+                "the template has database {number}, which belongs to {}",
+                owner.workload.key()
+            );
+            world.warn(Failure::violated_at(place, message))?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives an object of the template its database and namespace. Fails if Kubernetes would reject it.
+fn prepare_object(object: &mut Object, database: u64, namespace: &str) -> Step {
+    set_database(object, database);
+
+    // A kustomization would add the namespace.
+    if object.namespace() == "default" {
+        object.json["metadata"]["namespace"] = json!(namespace);
+    }
+
+    match object.refusals().first() {
+        Some(refusal) => Err(cannot_fill(&format!("{}, at {}", refusal.reason, refusal.place))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the server with a database among the added objects.
+fn find_added_server(
+    world: &World,
+    added: &ManifestSet,
+    template_path: &Path,
+) -> Step<workloads::Server> {
+    for server in world.stage.databases()? {
+        if added.get(&server.workload.key()).is_some() && server.database.is_some() {
+            return Ok(server);
+        }
+    }
+    Err(Failure::violated_at(
+        Place::of_file(template_path),
+        "the template has no workload with a Service and a REDIS_DB",
+    ))
+}
+
+/// Applies the added objects, with the server's workload scaled to zero.
+async fn apply_without_pods(world: &mut World, added: &ManifestSet, server: &ObjectKey) -> Step {
+    let mut objects = world.stage.set()?.objects.clone();
+    objects.retain(|object| added.get(&object.key()).is_some());
+    for workload in objects.iter_mut().filter(|object| object.key() == *server) {
+        workload.json["spec"]["replicas"] = json!(0);
+    }
+
+    let applied = world.stage.target().await?.apply(&objects).await?;
+    world.stage.also_applied(&applied);
     Ok(())
 }
 

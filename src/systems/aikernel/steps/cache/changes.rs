@@ -1,63 +1,52 @@
-//! How soon every client sees what one of them has changed.
+//! Steps that check how soon every client sees a change that one of them has made.
+//!
+//! The clients change and read items in the background and measure the delays themselves. These
+//! steps start that work and evaluate the clients' reports.
 
-use super::{Service, Use};
+use super::{Service, Use, cache_clients};
 use crate::{
     base::wait::{Look, Until, pause},
     scenario::steps::{Failure, Step, World},
     survival::traffic::Limits,
-    systems::aikernel::steps::cache::cache_clients,
 };
 use cucumber::{given, then};
 use futures::future::try_join_all;
 use serde::Deserialize;
 use std::time::Duration;
 
-/// What a client has seen of things that change.
+/// The response to `GET /watch`: one client's measurements of the changing items.
 #[derive(Debug, Deserialize)]
-struct Seen {
-    /// Times that it read one of them.
+struct WatchReport {
     reads: u64,
-    /// Those that the cache answered.
+    /// The reads that the cache answered.
     hits: u64,
-    /// From each change until it was seen; until now for one that was not.
+    /// For each change, the time until the client saw it, or its age if it has not been seen yet.
     latencies_ms: Vec<u64>,
-    /// The longest time from a change to an old answer from the cache. An older image of the client
-    /// does not report it.
+    /// The longest time from a change to an outdated answer from the cache. Older images of the
+    /// client do not report it.
     stale_ms: Option<u64>,
 }
 
-/// A slow read makes a change late too. Only an old value in the cache points to the invalidation.
-fn late_change(all: &[Seen], limit: Duration, words: String) -> Failure {
-    if all
-        .iter()
-        .all(|seen| seen.stale_ms.is_some_and(|stale| Duration::from_millis(stale) < limit))
-    {
-        return Failure::late(format!(
-            "{words}; no request made after the limit got an old value from the cache"
-        ))
-        .titled("a client sees a change too late");
+impl WatchReport {
+    /// Whether the report shows that the cache served no outdated value `limit` after a change.
+    fn is_fresh_after(&self, limit: Duration) -> bool {
+        self.stale_ms.is_some_and(|stale_ms| Duration::from_millis(stale_ms) < limit)
     }
-    Failure::violated(words)
-        .titled("a client gets an old value from the cache after a change")
-        .fixed_by("Let the client delete the cached entry whenever it changes the original.")
 }
 
-/// Each client's view, in the order of the clients.
-async fn seen(services: &[Service]) -> Step<Vec<Seen>> {
-    try_join_all(services.iter().map(|service| service.get("/watch"))).await
+/// Returns the report of each client, in the order of `clients`.
+async fn fetch_reports(clients: &[Service]) -> Step<Vec<WatchReport>> {
+    try_join_all(clients.iter().map(|client| client.get("/watch"))).await
 }
 
 /// Makes the cache clients change and read values in the background. Later steps check how soon
 /// each change is seen.
 #[given("cached items keep changing while every client reads them")]
 async fn cached_items_keep_changing(world: &mut World) -> Step {
-    let services = cache_clients(world).await?;
-    let of = services.len();
-    for (number, service) in services.iter().enumerate() {
-        service
-            .request("POST", &format!("/watch/{number}/{of}"), Limits::PATIENT)
-            .await?
-            .map_err(Failure::broken)?;
+    let clients = cache_clients(world).await?;
+    for (index, client) in clients.iter().enumerate() {
+        let path = format!("/watch/{index}/{}", clients.len());
+        client.request("POST", &path, Limits::PATIENT).await?.map_err(Failure::broken)?;
     }
     Ok(())
 }
@@ -66,86 +55,128 @@ async fn cached_items_keep_changing(world: &mut World) -> Step {
 /// Fix: List every Redis pod, or the Sentinels, in the connection string of each client.
 #[then("every client reads from the cache again")]
 async fn every_client_reads_again(world: &mut World) -> Step {
-    let services = cache_clients(world).await?;
-    let before = seen(&services).await?;
-    let places = world.stage.containers_of_services()?.into_iter().map(|id| id.place);
-    let waited = Until::within(world.stage.default_timeout())
+    let clients = cache_clients(world).await?;
+    let before = fetch_reports(&clients).await?;
+    let containers = world.stage.containers_of_services()?;
+
+    let result = Until::within(world.stage.default_timeout())
         .every(Duration::from_millis(100))
-        .met::<_, Failure, _>("every client to have an answer from the cache", || async {
-            let now = seen(&services).await?;
-            let mut without = services
-                .iter()
-                .zip(now.iter().zip(&before))
-                .filter(|(_, (now, before))| now.hits == before.hits);
-            Ok(without.next().map_or(Look::Ready(()), |(service, _)| {
-                Look::NotYet(format!("{service} has none"))
-            }))
-        })
+        .met("every client to have an answer from the cache", || poll_hits(&clients, &before))
         .await;
-    if let Err(mut late) = waited {
-        let now = seen(&services).await.unwrap_or_default();
-        let without = services
-            .iter()
-            .zip(now.iter().zip(&before))
-            .find(|(_, (now, before))| now.hits == before.hits);
-        if let Some((service, _)) = without {
-            let title = format!("the client {service} no longer gets answers from the cache");
-            late = late.titled_if_violated(&title).standing_at(service.address.clone());
+    if let Err(mut failure) = result {
+        let now = fetch_reports(&clients).await.unwrap_or_default();
+        if let Some(client) = first_without_new_hit(&clients, &before, &now) {
+            let title = format!("the client {client} no longer gets answers from the cache");
+            failure = failure.titled_if_violated(&title).standing_at(client.address.clone());
         }
-        return Err(late.standing_at(places));
+        return Err(failure.standing_at(containers.into_iter().map(|container| container.place)));
     }
+
     world.state.get_mut::<Use>().back_after = world.fault.began().map(|began| began.elapsed());
     Ok(())
+}
+
+/// Checks once whether every client has had a cache hit since the reports `before`.
+async fn poll_hits(clients: &[Service], before: &[WatchReport]) -> Step<Look<()>> {
+    let now = fetch_reports(clients).await?;
+    match first_without_new_hit(clients, before, &now) {
+        Some(client) => Ok(Look::NotYet(format!("{client} has none"))),
+        None => Ok(Look::Ready(())),
+    }
+}
+
+/// Returns the first client that had no cache hit between two rounds of reports.
+fn first_without_new_hit<'a>(
+    clients: &'a [Service],
+    before: &[WatchReport],
+    now: &[WatchReport],
+) -> Option<&'a Service> {
+    let index = before.iter().zip(now).position(|(before, now)| before.hits == now.hits)?;
+    clients.get(index)
 }
 
 /// Watches the clients for three times as long. Fails if any of them sees a change later than this
 /// limit.
 #[then(expr = "every client sees each change within {int} seconds")]
 async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step {
-    let services = cache_clients(world).await?;
-    // Each thing has changed by then, and changes are seen or late.
+    let clients = cache_clients(world).await?;
     let limit = Duration::from_secs(seconds);
+    // After this time every item has changed, and the change has been seen or is late.
     pause(limit * 3).await;
-    let all = seen(&services).await?;
-    let mut latencies: Vec<u64> =
-        all.iter().flat_map(|seen| seen.latencies_ms.iter().copied()).collect();
-    latencies.sort_unstable();
-    let (reads, hits) =
-        all.iter().fold((0, 0), |(reads, hits), seen| (reads + seen.reads, hits + seen.hits));
-    let Some(&longest) = latencies.last() else {
+    let reports = fetch_reports(&clients).await?;
+
+    let mut latencies_ms: Vec<u64> =
+        reports.iter().flat_map(|report| report.latencies_ms.iter().copied()).collect();
+    latencies_ms.sort_unstable();
+    let Some(&longest_ms) = latencies_ms.last() else {
         return Err(Failure::broken("nothing has changed"));
     };
-    // A client that never asks Redis sees every change at once.
-    let uncached = services.iter().zip(&all).filter(|(_, seen)| seen.hits == 0);
-    Failure::all(
-        uncached.map(|(service, _)| {
-            Failure::violated(format!("{service} had no answer from the cache"))
-        }),
-    )?;
-    for (service, _) in services.iter().zip(&all).filter(|(_, seen)| seen.latencies_ms.is_empty()) {
-        world.not_asked(format!("client {service}"), "reported no change");
+
+    check_cache_was_used(&clients, &reports)?;
+    for (client, report) in clients.iter().zip(&reports) {
+        if report.latencies_ms.is_empty() {
+            world.not_asked(format!("client {client}"), "reported no change");
+        }
     }
-    let within = |percent: usize| latencies[(latencies.len() - 1) * percent / 100];
-    let words = format!(
+
+    let summary = format!(
         "{} clients saw {} changes: half of them within {} ms, 99 of 100 within {} ms, the last \
-         after {longest} ms",
-        services.len(),
-        latencies.len(),
-        within(50),
-        within(99)
+         after {longest_ms} ms",
+        clients.len(),
+        latencies_ms.len(),
+        percentile(&latencies_ms, 50),
+        percentile(&latencies_ms, 99)
     );
-    if Duration::from_millis(longest) >= limit {
-        let place = world.stage.containers_of_services()?.first().map(|id| id.place.clone());
-        return Err(late_change(&all, limit, words).pointing_to(place));
+    if Duration::from_millis(longest_ms) >= limit {
+        let containers = world.stage.containers_of_services()?;
+        let place = containers.first().map(|container| container.place.clone());
+        return Err(late_change(&reports, limit, summary).pointing_to(place));
     }
-    let back = world.state.get::<Use>().back_after.map_or_else(String::new, |after| {
-        format!(", and was back {:.1} s after the fault", after.as_secs_f64())
-    });
+
+    let reads: u64 = reports.iter().map(|report| report.reads).sum();
+    let hits: u64 = reports.iter().map(|report| report.hits).sum();
+    let hit_percent = hits * 100 / reads.max(1);
+    let recovery = match world.state.get::<Use>().back_after {
+        Some(time) => format!(", and was back {:.1} s after the fault", time.as_secs_f64()),
+        None => String::new(),
+    };
     world.stage.note(format!(
-        "{words} of at most {seconds} s; the cache had {} percent of {reads} answers{back}",
-        hits * 100 / reads.max(1)
+        "{summary} of at most {seconds} s; the cache had {hit_percent} percent of {reads} \
+         answers{recovery}"
     ));
     Ok(())
+}
+
+/// Fails for each client without a cache hit. A client that never reads from Redis sees every
+/// change at once, which proves nothing.
+fn check_cache_was_used(clients: &[Service], reports: &[WatchReport]) -> Step {
+    let mut failures = Vec::new();
+    for (client, report) in clients.iter().zip(reports) {
+        if report.hits == 0 {
+            failures.push(Failure::violated(format!("{client} had no answer from the cache")));
+        }
+    }
+    Failure::all(failures)
+}
+
+/// `sorted` must not be empty.
+fn percentile(sorted: &[u64], percent: usize) -> u64 {
+    sorted[(sorted.len() - 1) * percent / 100]
+}
+
+/// Returns the failure for a change that was seen too late.
+///
+/// A slow read also makes a change late. Invalidation is only to blame if the cache served an
+/// outdated value.
+fn late_change(reports: &[WatchReport], limit: Duration, summary: String) -> Failure {
+    if reports.iter().all(|report| report.is_fresh_after(limit)) {
+        let message =
+            format!("{summary}; no request made after the limit got an old value from the cache");
+        return Failure::late(message).titled("a client sees a change too late");
+    }
+    Failure::violated(summary)
+        .titled("a client gets an old value from the cache after a change")
+        .fixed_by("Let the client delete the cached entry whenever it changes the original.")
 }
 
 #[cfg(test)]
@@ -162,7 +193,7 @@ mod tests {
         #[case] stale_ms: Option<u64>,
         #[case] may_run_again: bool,
     ) {
-        let all = [Some(0), stale_ms].map(|stale_ms| Seen {
+        let all = [Some(0), stale_ms].map(|stale_ms| WatchReport {
             reads: 2,
             hits: 1,
             latencies_ms: vec![5240],

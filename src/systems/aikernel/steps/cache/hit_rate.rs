@@ -1,138 +1,160 @@
-//! How much of what clients ask for is in the cache while more is asked for than it can hold.
+//! Steps that measure the hit rate while clients request more items than the cache can hold.
 
-use super::{Service, Status, Use};
+use super::{Service, Status, Use, cache_clients};
 use crate::{
     scenario::steps::{Failure, Step, World, redis::memory::figure},
     survival::traffic::Limits,
-    systems::aikernel::steps::cache::cache_clients,
 };
 use cucumber::{then, when};
 use futures::future::try_join_all;
 use serde::Deserialize;
 use std::time::Duration;
 
-/// A share of the work takes a client seconds, and on a loaded machine far longer.
-const LIMITS: Limits = Limits { connect_ms: 5000, answer_ms: 120_000 };
+/// A client needs seconds for its share of a workload, and far longer on a loaded machine.
+const WORKLOAD_LIMITS: Limits = Limits { connect_ms: 5000, answer_ms: 120_000 };
 
-/// What became of a part of the work, or of all of it.
+/// The result of a workload, for one client or for all together.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
-pub(super) struct Tally {
-    /// Things that there are to be asked for.
+struct WorkloadReport {
+    /// The number of different items in the whole workload.
     resources: u64,
-    /// Requests that the cache answered.
+    /// The writes that Redis accepted, or the reads that were cache hits.
     done: u64,
-    /// Those that it did not.
+    /// The writes that failed, or the reads that were cache misses.
     not: u64,
     took_ms: u64,
 }
 
-/// What clients asked for, and what that did to Redis.
+/// The result of the clients' requests, and their effect on Redis.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
-    tally: Tally,
+    report: WorkloadReport,
+    /// The number of keys in Redis after the requests.
     keys: u64,
+    /// The number of keys that Redis evicted during the requests.
     evicted: u64,
 }
 
-/// Lets the clients do a part of the work each, all at once.
-async fn share(services: &[Service], path: &str) -> Step<Tally> {
-    let of = services.len();
-    let parts = services.iter().enumerate().map(|(number, service)| async move {
-        service
-            .ask::<Tally>("POST", &format!("{path}/{number}/{of}"), LIMITS)
-            .await?
-            .map_err(Failure::violated)
-    });
-    let parts = try_join_all(parts).await?;
-    Ok(parts.iter().fold(Tally::default(), |all, part| Tally {
-        resources: part.resources,
-        done: all.done + part.done,
-        not: all.not + part.not,
-        took_ms: all.took_ms.max(part.took_ms),
-    }))
+/// Runs the workload at `path` on all clients at once, and adds up their reports.
+async fn run_workload(clients: &[Service], path: &str) -> Step<WorkloadReport> {
+    let shares = clients
+        .iter()
+        .enumerate()
+        .map(|(index, client)| run_share(client, format!("{path}/{index}/{}", clients.len())));
+    let reports = try_join_all(shares).await?;
+
+    let mut total = WorkloadReport::default();
+    for report in reports {
+        total.resources = report.resources;
+        total.done += report.done;
+        total.not += report.not;
+        total.took_ms = total.took_ms.max(report.took_ms);
+    }
+    Ok(total)
+}
+
+async fn run_share(client: &Service, path: String) -> Step<WorkloadReport> {
+    client.ask("POST", &path, WORKLOAD_LIMITS).await?.map_err(Failure::violated)
+}
+
+async fn connection_statuses(clients: &[Service]) -> Step<Vec<Status>> {
+    try_join_all(clients.iter().map(|client| client.get("/redis"))).await
+}
+
+/// Lets the clients write every item once. Fails if Redis refuses any write.
+async fn fill_cache(world: &mut World, clients: &[Service]) -> Step {
+    let report = run_workload(clients, "/workload/fill").await?;
+    if report.not == 0 {
+        return Ok(());
+    }
+
+    let problem = format!("Redis did not take {} of {} writes", report.not, report.resources);
+    if world.setting("maxmemory-policy").await? != "noeviction" {
+        return Err(Failure::broken(problem));
+    }
+    let message = format!("{problem}: with noeviction a full cache refuses new entries");
+    Err(Failure::violated(message)
+        .titled("with noeviction, a full cache refuses new entries")
+        .pointing_to(world.stage.place_of_setting(&["maxmemory-policy"]))
+        .needing_setting("maxmemory-policy", "allkeys-lru"))
 }
 
 /// Makes the clients request more items than the cache can hold, some of them far more often than
 /// others.
 #[when("clients request more items than the cache can hold")]
 async fn clients_ask_for_more(world: &mut World) -> Step {
-    let services = cache_clients(world).await?;
-    let filled = share(&services, "/workload/fill").await?;
-    if filled.not > 0 {
-        let seen = format!("Redis did not take {} of {} writes", filled.not, filled.resources);
-        if world.setting("maxmemory-policy").await? != "noeviction" {
-            return Err(Failure::broken(seen));
-        }
-        let failure =
-            Failure::violated(format!("{seen}: with noeviction a full cache refuses new entries"))
-                .titled("with noeviction, a full cache refuses new entries");
-        return Err(failure
-            .pointing_to(world.stage.place_of_setting(&["maxmemory-policy"]))
-            .needing_setting("maxmemory-policy", "allkeys-lru"));
-    }
-    let statuses = || try_join_all(services.iter().map(|service| service.get::<Status>("/redis")));
+    let clients = cache_clients(world).await?;
+    fill_cache(world, &clients).await?;
+
     let endpoint = world.endpoint(0).await?;
-    let (before, connected) = (figure(world, &endpoint, "evicted_keys").await?, statuses().await?);
-    let tally = share(&services, "/workload/ask").await?;
-    if let Some((service, _)) = services
-        .iter()
-        .zip(connected.iter().zip(statuses().await?))
-        .find(|(_, (before, now))| before.attempts != now.attempts)
-    {
-        return Err(Failure::broken(format!("{service} lost Redis while it was measured")));
+    let evicted_before = figure(world, &endpoint, "evicted_keys").await?;
+    let statuses_before = connection_statuses(&clients).await?;
+    let report = run_workload(&clients, "/workload/ask").await?;
+
+    let statuses_after = connection_statuses(&clients).await?;
+    for (index, client) in clients.iter().enumerate() {
+        let has_reconnected = statuses_before[index].attempts != statuses_after[index].attempts;
+        if has_reconnected {
+            return Err(Failure::broken(format!("{client} lost Redis while it was measured")));
+        }
     }
-    let evicted = figure(world, &endpoint, "evicted_keys").await? - before;
+
+    let evicted = figure(world, &endpoint, "evicted_keys").await? - evicted_before;
     let keys = world.command(&endpoint, &["DBSIZE"]).await?.as_u64().unwrap_or(0);
-    world.state.get_mut::<Use>().demand = Some(Demand { tally, keys, evicted });
+    world.state.get_mut::<Use>().demand = Some(Demand { report, keys, evicted });
     Ok(())
 }
 
 /// Checks the hit rate of those requests. It only counts if Redis had to evict keys meanwhile.
 #[then(expr = "the hit rate is at least {int} percent")]
-async fn the_hit_rate_is_at_least(world: &mut World, wanted: u32) -> Step {
-    let Some(Demand { tally, keys, evicted }) = world.state.get::<Use>().demand else {
+async fn the_hit_rate_is_at_least(world: &mut World, min_percent: u32) -> Step {
+    let Some(Demand { report, keys, evicted }) = world.state.get::<Use>().demand else {
         return Err(Failure::broken("no earlier step let clients ask for anything"));
     };
-    let requests = tally.done + tally.not;
+    let hits = report.done;
+    let requests = hits + report.not;
     if requests == 0 {
         return Err(Failure::broken("clients asked for nothing"));
     }
-    let percent = tally.done as f64 * 100.0 / requests as f64;
-    let seconds = Duration::from_millis(tally.took_ms).as_secs_f64();
-    let words = format!(
+
+    let percent = hits as f64 * 100.0 / requests as f64;
+    let seconds = Duration::from_millis(report.took_ms).as_secs_f64();
+    let summary = format!(
         "{percent:.1} percent of {requests} requests in {seconds:.0} s were answered by the cache"
     );
-    if percent < f64::from(wanted) {
-        let failure = Failure::violated(words)
-            .titled(&format!("the hit rate is {percent:.1} percent, expected at least {wanted}"))
+    if percent < f64::from(min_percent) {
+        let title =
+            format!("the hit rate is {percent:.1} percent, expected at least {min_percent}");
+        let mut failure = Failure::violated(summary)
+            .titled(&title)
             .pointing_to(world.stage.place_of_service_setting("ResourceCacheTtlSeconds"));
-        let evicts = world
-            .stage
-            .redis()?
-            .role
-            .server
-            .config
-            .value("maxmemory-policy")
-            .is_some_and(|policy| policy != "noeviction");
-        // Entries that were cached and not evicted have expired.
-        let have_expired = evicts && evicted == 0 && tally.done > 0;
-        return Err(if have_expired {
-            failure.fixed_by("Raise `ResourceCacheTtlSeconds`.")
-        } else {
-            failure
-        });
+
+        // Entries that were cached and never evicted can only have expired.
+        let entries_have_expired = has_eviction_policy(world)? && evicted == 0 && hits > 0;
+        if entries_have_expired {
+            failure = failure.fixed_by("Raise `ResourceCacheTtlSeconds`.");
+        }
+        return Err(failure);
     }
-    // A cache that holds everything has all answers, which proves nothing.
-    if evicted == 0 || keys >= tally.resources {
+
+    // A cache that holds every item always hits, which proves nothing.
+    let items = report.resources;
+    if evicted == 0 || keys >= items {
         return Err(Failure::broken(format!(
-            "{words}, which held {keys} of {} things and evicted {evicted}",
-            tally.resources
+            "{summary}, which held {keys} of {items} things and evicted {evicted}"
         )));
     }
+
     world.stage.note(format!(
-        "{words}, of at least {wanted}; it held {keys} of {} things and evicted {evicted} \
-         meanwhile",
-        tally.resources
+        "{summary}, of at least {min_percent}; it held {keys} of {items} things and evicted \
+         {evicted} meanwhile"
     ));
     Ok(())
+}
+
+/// Whether the manifests set a `maxmemory-policy` that evicts keys.
+fn has_eviction_policy(world: &World) -> Step<bool> {
+    let redis = world.stage.redis()?;
+    let policy = redis.role.server.config.value("maxmemory-policy");
+    Ok(policy.is_some_and(|policy| policy != "noeviction"))
 }

@@ -1,81 +1,115 @@
-//! What clients keep in Redis: under which keys, for how long, and in which form.
+//! Steps that check how clients store items in Redis: their keys, their TTLs and their compression.
 
-use super::{Thing, Use};
+use super::{Service, Thing, Use, cache_clients};
 use crate::{
+    manifest::Place,
     scenario::steps::{Failure, Step, World, phrase::rows},
     survival::traffic::{Answer, Bytes, Value},
-    systems::aikernel::steps::cache::cache_clients,
 };
 use cucumber::{gherkin, then, when};
 use std::time::{Duration, Instant};
 
-/// Kinds of things as the document names them and as clients do, with the setting of their
-/// lifetime.
-const KINDS: [(&str, &str, &str); 5] = [
-    ("resources", "resource", "ResourceCacheTtlSeconds"),
-    ("search results", "search", "SearchResultsTtlSeconds"),
-    ("version history", "history", "VersionHistoryTtlSeconds"),
-    ("lineage queries", "lineage", "LineageQueryTtlSeconds"),
-    ("relationships", "relationship", "RelationshipCacheTtlSeconds"),
-];
-/// So many of each kind: short and long texts, two of them on either side of the document's
-/// threshold.
-const OF_EACH: usize = 8;
-/// What every gzip file begins with.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+/// A kind of item that the system's document defines.
+struct DocumentedKind {
+    /// The name in the document, and in the table of a step.
+    label: &'static str,
+    /// The name in the clients' HTTP API.
+    api_name: &'static str,
+    /// The key of `appsettings.json` that sets the TTL.
+    ttl_setting: &'static str,
+}
 
-/// What clients have put into the cache.
+const KINDS: [DocumentedKind; 5] = [
+    DocumentedKind {
+        label: "resources",
+        api_name: "resource",
+        ttl_setting: "ResourceCacheTtlSeconds",
+    },
+    DocumentedKind {
+        label: "search results",
+        api_name: "search",
+        ttl_setting: "SearchResultsTtlSeconds",
+    },
+    DocumentedKind {
+        label: "version history",
+        api_name: "history",
+        ttl_setting: "VersionHistoryTtlSeconds",
+    },
+    DocumentedKind {
+        label: "lineage queries",
+        api_name: "lineage",
+        ttl_setting: "LineageQueryTtlSeconds",
+    },
+    DocumentedKind {
+        label: "relationships",
+        api_name: "relationship",
+        ttl_setting: "RelationshipCacheTtlSeconds",
+    },
+];
+
+/// These items include short and long texts. Two of them lie on either side of the document's
+/// threshold for compression.
+const ITEMS_PER_KIND: usize = 8;
+/// The first bytes of all gzip data.
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+/// The reply to `PTTL` for a key that does not exist.
+const TTL_NO_KEY: i64 = -2;
+
+/// The items that an earlier step made the clients cache.
 #[derive(Debug)]
 pub(super) struct Kept {
-    things: Vec<One>,
-    /// Before the first of them.
+    items: Vec<CachedItem>,
+    /// The time just before the first item was requested.
     began: Instant,
 }
 
-/// One of them.
 #[derive(Clone, Debug)]
-struct One {
+struct CachedItem {
+    /// The name of the kind in the clients' HTTP API.
     kind: &'static str,
     id: usize,
-    thing: Thing,
+    /// The response of the client that cached the item.
+    response: Thing,
 }
 
-fn kept(world: &World) -> Step<&Kept> {
-    world
-        .state
-        .get::<Use>()
-        .kept
-        .as_ref()
-        .ok_or_else(|| Failure::broken("no earlier step let clients cache anything"))
+fn cached_earlier(world: &World) -> Step<&Kept> {
+    let cached = world.state.get::<Use>().kept.as_ref();
+    cached.ok_or_else(|| Failure::broken("no earlier step let clients cache anything"))
 }
 
 /// Makes the clients load 8 items of each kind, from resources to relationships, and store them in
 /// Redis.
 #[when("clients have requested items of every kind")]
 async fn clients_have_asked(world: &mut World) -> Step {
-    let services = cache_clients(world).await?;
-    let (began, mut things) = (Instant::now(), Vec::new());
-    for (_, kind, _) in KINDS {
-        for id in 0..OF_EACH {
-            // Each asks for some, and so finds none of them.
-            let thing = services[id % services.len()].thing(kind, id).await?;
-            things.push(One { kind, id, thing });
+    let clients = cache_clients(world).await?;
+    let began = Instant::now();
+
+    let mut items = Vec::new();
+    for kind in KINDS {
+        for id in 0..ITEMS_PER_KIND {
+            // The clients take turns. Each item is requested only once, so every request is a miss.
+            let client = &clients[id % clients.len()];
+            let response = client.thing(kind.api_name, id).await?;
+            items.push(CachedItem { kind: kind.api_name, id, response });
         }
     }
-    world.state.get_mut::<Use>().kept = Some(Kept { things, began });
+
+    world.state.get_mut::<Use>().kept = Some(Kept { items, began });
     Ok(())
 }
 
 /// Lists the keys in database 0. Each must have this prefix.
 #[then(expr = "every key in Redis begins with {string}")]
 async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
-    let (keys, wanted) = (world.keys(0, "*").await?, kept(world)?.things.len());
-    if keys.len() < wanted {
+    let keys = world.keys(0, "*").await?;
+    let item_count = cached_earlier(world)?.items.len();
+    if keys.len() < item_count {
         return Err(Failure::violated(format!(
-            "clients have cached {wanted} things, and Redis has {} keys",
+            "clients have cached {item_count} things, and Redis has {} keys",
             keys.len()
         )));
     }
+
     match keys.iter().find(|key| !key.starts_with(&prefix)) {
         Some(key) => Err(Failure::violated(format!("Redis has a key {key}"))
             .titled(&format!("a key of the cache lacks the prefix {prefix}"))
@@ -96,48 +130,66 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
             "the table has a row for each kind, with the columns what and seconds",
         ));
     }
+
     let mut failures = Vec::new();
     for row in rows {
-        let known = KINDS.iter().find(|(words, ..)| *words == row[0]);
-        let (_, kind, setting) =
-            known.ok_or_else(|| Failure::broken(format!("clients know no {}", row[0])))?;
-        let wanted = Duration::from_secs(
-            row[1]
-                .parse()
-                .map_err(|_| Failure::broken(format!("{:?} is no number of seconds", row[1])))?,
-        );
-        let keys: Vec<String> = kept(world)?
-            .things
-            .iter()
-            .filter(|one| one.kind == *kind)
-            .map(|one| one.thing.key.clone())
-            .collect();
-        for key in keys {
-            let left = world.in_database(0, &["PTTL", &key]).await?.as_i64().unwrap_or(-2);
-            let passed = kept(world)?.began.elapsed();
-            let is_as_wanted = u64::try_from(left).is_ok_and(|left| {
-                (wanted.saturating_sub(passed)..=wanted).contains(&Duration::from_millis(left))
-            });
-            if !is_as_wanted {
-                let words = format!(
-                    "{key} is kept for {left} ms more, {:.1} s after it was cached for {} s",
-                    passed.as_secs_f64(),
-                    wanted.as_secs()
-                );
-                let failure = Failure::violated(words)
-                    .titled(&format!(
-                        "a cached item does not have the TTL of {} s",
-                        wanted.as_secs()
-                    ))
-                    .pointing_to(world.stage.place_of_service_setting(setting));
-                failures
-                    .push(failure.fixed_by(format!("Set `{setting}` to {}.", wanted.as_secs())));
-                // One key stands for its kind.
-                break;
-            }
+        let label = &row[0];
+        let seconds = &row[1];
+        let Some(kind) = KINDS.into_iter().find(|kind| kind.label == label.as_str()) else {
+            return Err(Failure::broken(format!("clients know no {label}")));
+        };
+        let Ok(ttl_seconds) = seconds.parse::<u64>() else {
+            return Err(Failure::broken(format!("{seconds:?} is no number of seconds")));
+        };
+
+        if let Some(failure) = find_wrong_ttl(world, &kind, ttl_seconds).await? {
+            failures.push(failure);
         }
     }
     Failure::all(failures)
+}
+
+/// Returns a failure for the first cached item of this kind that was not given `ttl_seconds` to
+/// live. One item stands for the whole kind.
+async fn find_wrong_ttl(
+    world: &mut World,
+    kind: &DocumentedKind,
+    ttl_seconds: u64,
+) -> Step<Option<Failure>> {
+    let cached = cached_earlier(world)?;
+    let began = cached.began;
+    let keys: Vec<String> = cached
+        .items
+        .iter()
+        .filter(|item| item.kind == kind.api_name)
+        .map(|item| item.response.key.clone())
+        .collect();
+
+    for key in keys {
+        let left_ms = world.in_database(0, &["PTTL", &key]).await?.as_i64().unwrap_or(TTL_NO_KEY);
+        let elapsed = began.elapsed();
+        if fits_ttl(left_ms, Duration::from_secs(ttl_seconds), elapsed) {
+            continue;
+        }
+
+        let message = format!(
+            "{key} is kept for {left_ms} ms more, {:.1} s after it was cached for {ttl_seconds} s",
+            elapsed.as_secs_f64()
+        );
+        let failure = Failure::violated(message)
+            .titled(&format!("a cached item does not have the TTL of {ttl_seconds} s"))
+            .pointing_to(world.stage.place_of_service_setting(kind.ttl_setting))
+            .fixed_by(format!("Set `{}` to {ttl_seconds}.", kind.ttl_setting));
+        return Ok(Some(failure));
+    }
+    Ok(None)
+}
+
+/// Whether a reply to `PTTL` fits a key that was written with `ttl` at most `elapsed` ago.
+fn fits_ttl(left_ms: i64, ttl: Duration, elapsed: Duration) -> bool {
+    // A negative reply means that the key is missing or never expires.
+    let Ok(left_ms) = u64::try_from(left_ms) else { return false };
+    (ttl.saturating_sub(elapsed)..=ttl).contains(&Duration::from_millis(left_ms))
 }
 
 /// Texts up to this size must be stored as plain text and longer ones as gzip. Another client must
@@ -146,61 +198,89 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
     expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed"
 )]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
-    let (endpoint, client, services) =
-        (world.endpoint(0).await?, world.client().await?, cache_clients(world).await?);
-    let things = kept(world)?.things.clone();
+    let endpoint = world.endpoint(0).await?;
+    let redis_client = world.client().await?;
+    let clients = cache_clients(world).await?;
+    let items = cached_earlier(world)?.items.clone();
     let place = world.stage.place_of_service_setting("CompressionThresholdBytes");
-    let (mut plain, mut saved, mut long) = (0, 0, 0);
-    for One { kind, id, thing } in &things {
-        let reply = client.command(&endpoint, &["GET", &thing.key]).await?;
-        let Answer::Value(Value::Bytes(Bytes(value))) = &reply.answer else {
-            return Err(Failure::violated(format!("GET {} answers {reply}", thing.key)));
+
+    let mut plain_count = 0;
+    let mut long_text_bytes = 0;
+    let mut saved_bytes = 0;
+    for item in &items {
+        let Thing { key, text, .. } = &item.response;
+        let reply = redis_client.command(&endpoint, &["GET", key]).await?;
+        let Answer::Value(Value::Bytes(Bytes(stored))) = &reply.answer else {
+            return Err(Failure::violated(format!("GET {key} answers {reply}")));
         };
-        let length = thing.text.len();
-        let wrong = if length <= threshold {
-            plain += 1;
-            (value != thing.text.as_bytes()).then_some("cannot be read in Redis")
+        check_stored_form(&item.response, stored, threshold, place.as_ref())?;
+        check_other_client_reads(item, &clients).await?;
+
+        if text.len() <= threshold {
+            plain_count += 1;
         } else {
-            long += length;
-            saved += length.saturating_sub(value.len());
-            (!value.starts_with(&GZIP) || value.len() >= length)
-                .then_some("is not compressed in Redis")
-        };
-        if let Some(wrong) = wrong {
-            let failure =
-                Failure::violated(format!("{}, a text of {length} bytes, {wrong}", thing.key))
-                    .titled(&format!("a cached text of {length} bytes {wrong}"))
-                    .pointing_to(place);
-            // A short text was compressed, so compression is on.
-            return Err(if length <= threshold {
-                failure.fixed_by(format!("Raise `CompressionThresholdBytes` to {threshold}."))
-            } else {
-                failure.fixed_by(format!(
-                    "Compress every text above {threshold} bytes: see `EnableCompression` and \
-                     `CompressionThresholdBytes`."
-                ))
-            });
-        }
-        // Another client gets the same.
-        let other = &services[(id + 1) % services.len()];
-        let again = other.thing(kind, *id).await?;
-        if !again.from_cache || again.text != thing.text {
-            return Err(Failure::violated(format!(
-                "{other} does not get {} from the cache as it was put there",
-                thing.key
-            )));
+            long_text_bytes += text.len();
+            saved_bytes += text.len().saturating_sub(stored.len());
         }
     }
-    if plain == 0 || long == 0 {
+
+    let item_count = items.len();
+    if plain_count == 0 || long_text_bytes == 0 {
         return Err(Failure::broken(format!(
-            "of {} texts {plain} have up to {threshold} bytes",
-            things.len()
+            "of {item_count} texts {plain_count} have up to {threshold} bytes"
         )));
     }
+
+    let saved_percent = saved_bytes * 100 / long_text_bytes;
     world.stage.note(format!(
-        "{plain} of {} texts are stored as they are; compression saves {} percent of the others",
-        things.len(),
-        saved * 100 / long
+        "{plain_count} of {item_count} texts are stored as they are; compression saves \
+         {saved_percent} percent of the others"
     ));
+    Ok(())
+}
+
+/// Checks that Redis holds a text of up to `threshold` bytes unchanged, and a longer one as gzip
+/// data that is smaller than the text. A failure points to `place`.
+fn check_stored_form(
+    response: &Thing,
+    stored: &[u8],
+    threshold: usize,
+    place: Option<&Place>,
+) -> Step {
+    let length = response.text.len();
+    let is_short = length <= threshold;
+    let is_unchanged = stored == response.text.as_bytes();
+    let is_compressed = stored.starts_with(&GZIP_MAGIC) && stored.len() < length;
+
+    let (problem, fix) = if is_short && !is_unchanged {
+        // A short text was compressed, so compression is on.
+        let fix = format!("Raise `CompressionThresholdBytes` to {threshold}.");
+        ("cannot be read in Redis", fix)
+    } else if !is_short && !is_compressed {
+        let fix = format!(
+            "Compress every text above {threshold} bytes: see `EnableCompression` and \
+             `CompressionThresholdBytes`."
+        );
+        ("is not compressed in Redis", fix)
+    } else {
+        return Ok(());
+    };
+
+    Err(Failure::violated(format!("{}, a text of {length} bytes, {problem}", response.key))
+        .titled(&format!("a cached text of {length} bytes {problem}"))
+        .pointing_to(place.cloned())
+        .fixed_by(fix))
+}
+
+/// Checks that the client after the one that cached the item gets the same text from the cache.
+async fn check_other_client_reads(item: &CachedItem, clients: &[Service]) -> Step {
+    let other = &clients[(item.id + 1) % clients.len()];
+    let response = other.thing(item.kind, item.id).await?;
+    if !response.from_cache || response.text != item.response.text {
+        return Err(Failure::violated(format!(
+            "{other} does not get {} from the cache as it was put there",
+            item.response.key
+        )));
+    }
     Ok(())
 }

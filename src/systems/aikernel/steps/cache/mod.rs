@@ -1,4 +1,7 @@
 //! Steps about the clients of the cache, one file for each guarantee.
+//!
+//! A client is a pod that uses Redis as its cache. The steps drive it through the HTTP API of the
+//! example server in `cache_client/`. This file finds the clients and sends them requests.
 
 mod changes;
 mod hit_rate;
@@ -8,7 +11,7 @@ mod timeouts;
 
 use crate::{
     base::wait::{Look, Until},
-    manifest::{ObjectKey, Place, Workload, roles::ContainerId},
+    manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId},
     scenario::steps::{
         Failure, Step, World,
         stage::{Stage, example_api::ExampleApi},
@@ -24,6 +27,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};
 
+/// The HTTP API that a client must have for these steps.
 const API: ExampleApi = ExampleApi {
     system: "aikernel",
     guarantees: &["HA-23", "HA-24"],
@@ -32,22 +36,24 @@ const API: ExampleApi = ExampleApi {
     probes: &["/healthz", "/metrics", "/redis"],
 };
 
-/// What earlier steps let the clients do.
+/// The results of earlier steps of the scenario, which later steps check.
 #[derive(Debug, Default)]
 struct Use {
+    /// The items that the clients were made to cache.
     kept: Option<kept::Kept>,
+    /// The result of the workload that measures the hit rate.
     demand: Option<hit_rate::Demand>,
-    /// How long after a fault the last client had an answer from the cache again.
+    /// The time from a fault until every client had a cache hit again.
     back_after: Option<Duration>,
 }
 
-/// A pod that uses the cache, and its HTTP interface.
+/// A pod that uses the cache, and a client for its HTTP API.
 #[derive(Clone)]
 struct Service {
     pod: ObjectKey,
-    url: String,
-    client: Arc<Client>,
-    /// Where its first address of Redis is written.
+    base_url: String,
+    http_client: Arc<Client>,
+    /// Where the manifests give the pod its first Redis address.
     address: Option<Place>,
 }
 
@@ -57,24 +63,25 @@ impl fmt::Display for Service {
     }
 }
 
-/// The status of a client's connection to Redis.
+/// The response to `GET /redis`: the status of a client's connection to Redis.
 #[derive(Debug, Deserialize)]
 struct Status {
-    /// Whether its answers come from there.
+    /// Whether the client currently reads items from Redis.
     is_used: bool,
-    /// How often it has tried to connect.
+    /// The number of attempts to connect since the client started.
     attempts: u32,
-    /// After how many attempts it went on without Redis; 0 where it never had to.
+    /// The number of attempts after which the client went on without Redis, or 0 if it never did.
     gave_up_after: u32,
-    /// How long the last attempt took that failed.
+    /// The duration of the last failed attempt.
     last_failure_ms: Option<u64>,
+    /// The error of the last failed attempt.
     reason: Option<String>,
 }
 
-/// What a client answers when it is asked for a thing.
+/// The response to `GET /things/KIND/ID`.
 #[derive(Clone, Debug, Deserialize)]
 struct Thing {
-    /// Its key in Redis.
+    /// The Redis key of the item.
     key: String,
     text: String,
     from_cache: bool,
@@ -82,7 +89,8 @@ struct Thing {
 }
 
 impl Service {
-    /// The body of its answer. The inner error says why there is none.
+    /// Sends a request and returns the body of the response. The inner error says why the request
+    /// did not succeed.
     async fn request(
         &self,
         method: &str,
@@ -91,61 +99,40 @@ impl Service {
     ) -> Step<Result<Vec<u8>, String>> {
         let request = HttpRequest {
             method: method.into(),
-            url: format!("{}{path}", self.url),
+            url: format!("{}{path}", self.base_url),
             limits,
             ..HttpRequest::default()
         };
-        Ok(match self.client.http(&request).await? {
-            Ok(answer) if (200..300).contains(&answer.status) => Ok(answer.body),
+
+        match self.http_client.http(&request).await? {
+            Ok(answer) if (200..300).contains(&answer.status) => Ok(Ok(answer.body)),
             // The user's own program may be a good client without the HTTP API of the example.
             Ok(answer) if answer.status == 404 => {
-                return Err(API.missing(&format!("{self} does not know {path}")));
+                Err(API.missing(&format!("{self} does not know {path}")))
             }
-            Ok(answer) => Err(format!("{self} answers {path} with {}", answer.status)),
-            Err(reason) => Err(format!("{self} does not answer: {reason}")),
-        })
+            Ok(answer) => Ok(Err(format!("{self} answers {path} with {}", answer.status))),
+            Err(reason) => Ok(Err(format!("{self} does not answer: {reason}"))),
+        }
     }
 
-    /// The same for an answer in JSON.
+    /// Like [`Self::request`], but parses the body as JSON.
     async fn ask<T: DeserializeOwned>(
         &self,
         method: &str,
         path: &str,
         limits: Limits,
     ) -> Step<Result<T, String>> {
-        match self.request(method, path, limits).await? {
-            Ok(body) => serde_json::from_slice(&body).map(Ok).map_err(|error| {
-                Failure::broken(format!("{self} answers {path} otherwise: {error}"))
-            }),
-            Err(reason) => Ok(Err(reason)),
+        let body = match self.request(method, path, limits).await? {
+            Ok(body) => body,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        match serde_json::from_slice(&body) {
+            Ok(value) => Ok(Ok(value)),
+            Err(error) => Err(Failure::broken(format!("{self} answers {path} otherwise: {error}"))),
         }
     }
 
-    /// Waits until the state of its connection to Redis meets the condition.
-    async fn wait_until(
-        &self,
-        timeout: Duration,
-        what: &str,
-        condition: impl Fn(&Status) -> bool,
-    ) -> Step<Status> {
-        let poll = || async {
-            Ok(match self.ask::<Status>("GET", "/redis", Limits::PATIENT).await? {
-                Ok(status) if condition(&status) => Look::Ready(status),
-                Ok(status) => Look::NotYet(format!(
-                    "{} attempts to connect; {}",
-                    status.attempts,
-                    status.reason.unwrap_or_default()
-                )),
-                Err(reason) => Look::NotYet(reason),
-            })
-        };
-        Until::within(timeout)
-            .every(Duration::from_millis(100))
-            .met(format!("{self} to {what}"), poll)
-            .await
-    }
-
-    /// The same for what must be answered.
+    /// Sends a `GET` request and parses the JSON response. A failed request is a violation.
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Step<T> {
         let answer = self.ask("GET", path, Limits::PATIENT).await?;
         answer.map_err(|reason| {
@@ -153,14 +140,39 @@ impl Service {
         })
     }
 
-    /// The text of a thing, from the cache or from behind it.
+    /// Requests an item, which the client reads from the cache or loads from its catalogue.
     async fn thing(&self, kind: &str, id: usize) -> Step<Thing> {
         self.get(&format!("/things/{kind}/{id}")).await
     }
+
+    /// Waits until the status of the connection to Redis meets `condition`. `goal` describes the
+    /// condition in messages, for example "use Redis".
+    async fn wait_until(
+        &self,
+        timeout: Duration,
+        goal: &str,
+        condition: impl Fn(&Status) -> bool,
+    ) -> Step<Status> {
+        Until::within(timeout)
+            .every(Duration::from_millis(100))
+            .met(format!("{self} to {goal}"), || self.poll_status(&condition))
+            .await
+    }
+
+    async fn poll_status(&self, condition: impl Fn(&Status) -> bool) -> Step<Look<Status>> {
+        match self.ask::<Status>("GET", "/redis", Limits::PATIENT).await? {
+            Ok(status) if condition(&status) => Ok(Look::Ready(status)),
+            Ok(status) => {
+                let reason = status.reason.unwrap_or_default();
+                Ok(Look::NotYet(format!("{} attempts to connect; {reason}", status.attempts)))
+            }
+            Err(reason) => Ok(Look::NotYet(reason)),
+        }
+    }
 }
 
-/// Whether a client has run all the time; one that ends when Redis is away takes its whole service
-/// with it.
+/// Fails if the pod's container has ever exited. A client that exits when Redis is unavailable
+/// takes its whole service down.
 fn has_not_ended(pod: &Value) -> Step {
     let status = ContainerStatus::only(pod);
     match status.exit().or(status.last_exit) {
@@ -174,77 +186,95 @@ fn has_not_ended(pod: &Value) -> Step {
 }
 
 impl Stage {
-    /// The containers that are configured to use the cache.
+    /// Returns the long-running containers in the namespace of Redis that are configured to use it.
+    /// Fails if there are none.
     fn containers_of_services(&mut self) -> Step<Vec<ContainerId>> {
         let namespace = self.redis()?.workload.namespace;
         let clients = self.roles()?.clients.clone();
-        let found: Vec<ContainerId> = clients
+        let containers: Vec<ContainerId> = clients
             .into_iter()
             .filter(|client| !client.ends && client.id.workload.namespace == namespace)
             .map(|client| client.id)
             .collect();
-        if found.is_empty() {
+        if containers.is_empty() {
             return Err(Failure::absent(
                 "no workload connects to this Redis: the cache has no client",
             ));
         }
-        for id in &found {
-            API.require(self, id)?;
+
+        for container in &containers {
+            API.require(self, container)?;
         }
-        Ok(found)
+        Ok(containers)
     }
 
-    /// The file in which a setting of the clients stands.
+    /// Returns the location of a key of the clients' `appsettings.json` in the ConfigMaps.
     fn place_of_service_setting(&self, name: &str) -> Option<Place> {
         self.place_in_config_maps(&format!("\"{name}\""))
     }
 }
 
-/// Every pod that uses the cache, ready.
+/// Waits until all pods that use the cache are ready, and returns them.
 async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
-    ready_clients(world, |failure, id| failure.pointing_to(Some(id.place.clone()))).await
+    ready_clients(world, |failure, container| failure.pointing_to(Some(container.place.clone())))
+        .await
 }
 
-/// The same, where the caller explains a client that has exited.
+/// Like [`cache_clients`], but `explain_exit` adds the details to the failure for a client that has
+/// exited.
 async fn ready_clients(
     world: &mut World,
     explain_exit: impl Fn(Failure, &ContainerId) -> Failure,
 ) -> Step<Vec<Service>> {
     let roles = world.stage.roles()?;
-    let (containers, set, client) =
-        (world.stage.containers_of_services()?, world.stage.set()?, world.client().await?);
-    let mut all = Vec::new();
-    for id in containers {
-        let workload = set.get(&id.workload).and_then(Workload::of);
-        let workload = workload
-            .ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
-        let port = workload
-            .containers()
-            .filter(|container| container.name() == id.name)
-            .find_map(|container| container.ports().first().copied());
-        let port = port.ok_or_else(|| API.missing(&format!("{} has no port", id.workload)))?;
-        let runs = |pod: &Value| {
-            has_not_ended(pod).map(|()| true).map_err(|failure| explain_exit(failure, &id))
-        };
-        let pods = world.stage.ready_pods(&id.workload, runs).await?;
-        let address =
-            roles.clients.iter().find(|role| role.id == id).and_then(|role| role.addresses.first());
-        all.extend(pods.iter().map(|pod| Service {
-            pod: key_of(pod),
-            url: format!("http://{}:{port}", pod["status"]["podIP"].as_str().unwrap_or_default()),
-            client: Arc::clone(&client),
-            address: address.map(|address| address.place.clone()),
-        }));
+    let containers = world.stage.containers_of_services()?;
+    let set = world.stage.set()?;
+    let http_client = world.client().await?;
+
+    let mut clients = Vec::new();
+    for container in containers {
+        let port = http_port(&set, &container)?;
+        let pods = world
+            .stage
+            .ready_pods(&container.workload, |pod| match has_not_ended(pod) {
+                Ok(()) => Ok(true),
+                Err(failure) => Err(explain_exit(failure, &container)),
+            })
+            .await?;
+
+        let role = roles.clients.iter().find(|role| role.id == container);
+        let address = role.and_then(|role| role.addresses.first());
+        for pod in &pods {
+            let ip = pod["status"]["podIP"].as_str().unwrap_or_default();
+            clients.push(Service {
+                pod: key_of(pod),
+                base_url: format!("http://{ip}:{port}"),
+                http_client: Arc::clone(&http_client),
+                address: address.map(|address| address.place.clone()),
+            });
+        }
     }
-    Ok(all)
+    Ok(clients)
+}
+
+/// Returns the first port that a client's container declares.
+fn http_port(set: &ManifestSet, id: &ContainerId) -> Step<u16> {
+    let Some(workload) = set.get(&id.workload).and_then(Workload::of) else {
+        return Err(Failure::broken(format!("{} is not in its set", id.workload)));
+    };
+    let port = workload
+        .containers()
+        .filter(|container| container.name() == id.name)
+        .find_map(|container| container.ports().first().copied());
+    port.ok_or_else(|| API.missing(&format!("{} has no port", id.workload)))
 }
 
 /// Waits until every workload that is configured for this Redis says that it is connected to it.
 #[given("every client uses the cache")]
 #[then("every client uses the cache")]
 async fn every_client_uses_the_cache(world: &mut World) -> Step {
-    for service in cache_clients(world).await? {
-        service
+    for client in cache_clients(world).await? {
+        client
             .wait_until(world.stage.default_timeout(), "use Redis", |status| status.is_used)
             .await?;
     }

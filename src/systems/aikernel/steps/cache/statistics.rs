@@ -1,6 +1,6 @@
-//! What clients publish of their hits and misses, and how often.
+//! A step that checks how often the clients publish their cache hits and misses as metrics.
 
-use super::Service;
+use super::{Service, cache_clients};
 use crate::{
     base::wait::{Look, Until},
     manifest::Place,
@@ -9,107 +9,131 @@ use crate::{
         steps::{Failure, Step, World},
     },
     survival::traffic::Limits,
-    systems::aikernel::{METRICS, steps::cache::cache_clients},
+    systems::aikernel::METRICS,
 };
 use cucumber::then;
 use futures::future::try_join_all;
 use std::time::Duration;
 
-/// When the figures were published, as the client says.
-const PUBLISHED: &str = "aikernel_cache_published_timestamp_seconds";
-/// Two busy cores may hold a client up.
-const SLACK: f64 = 2.0;
+/// The metric that says when the client last published its statistics.
+const PUBLISHED_AT_METRIC: &str = "aikernel_cache_published_timestamp_seconds";
+/// How far the measured interval may be off. On two busy cores, a client can be delayed.
+const TOLERANCE_SECONDS: f64 = 2.0;
 
-/// One scrape of a client.
+/// The samples of one response to `GET /metrics`.
 struct Scrape(Vec<Sample>);
 
+/// The statistics that a client has last published.
+struct PublishedStatistics {
+    /// The hits and misses together.
+    requests: f64,
+    /// The time of publication, in seconds since the Unix epoch.
+    timestamp: f64,
+}
+
 impl Scrape {
-    async fn of(service: &Service) -> Step<Self> {
-        let body = service
-            .request("GET", "/metrics", Limits::PATIENT)
-            .await?
-            .map_err(Failure::violated)?;
+    async fn fetch(client: &Service) -> Step<Self> {
+        let response = client.request("GET", "/metrics", Limits::PATIENT).await?;
+        let body = response.map_err(Failure::violated)?;
         let text = String::from_utf8_lossy(&body);
+
         Sample::all(&text).map(Self).map_err(|line| {
-            Failure::violated(format!("{service} shows a line that is no metric: {line}"))
-                .titled(&format!("{service} serves invalid metrics"))
+            Failure::violated(format!("{client} shows a line that is no metric: {line}"))
+                .titled(&format!("{client} serves invalid metrics"))
         })
     }
 
-    /// All series of that name together; `None` without any.
+    /// Sums all series of a metric. Returns `None` if the scrape does not have the metric.
     fn sum(&self, name: &str) -> Option<f64> {
-        let mut values = self
-            .0
-            .iter()
-            .filter(|sample| sample.name() == name)
-            .map(|sample| sample.value)
-            .peekable();
-        values.peek().is_some().then(|| values.sum())
+        let series = self.0.iter().filter(|sample| sample.name() == name);
+        let values: Vec<f64> = series.map(|sample| sample.value).collect();
+        if values.is_empty() { None } else { Some(values.iter().sum()) }
     }
 
-    /// What was asked of the cache until then, and when that was.
-    fn asked(&self) -> (f64, f64) {
-        let all = [METRICS.hits, METRICS.misses].iter().filter_map(|name| self.sum(name)).sum();
-        (all, self.sum(PUBLISHED).unwrap_or_default())
+    fn statistics(&self) -> PublishedStatistics {
+        PublishedStatistics {
+            requests: [METRICS.hits, METRICS.misses].iter().filter_map(|name| self.sum(name)).sum(),
+            timestamp: self.sum(PUBLISHED_AT_METRIC).unwrap_or_default(),
+        }
     }
 }
 
-/// Waits until the client has published its figures twice, and gives the time between.
-async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step<f64> {
-    let first = Scrape::of(service).await?;
-    let missing: Vec<&str> =
-        METRICS.names().into_iter().filter(|name| first.sum(name).is_none()).collect();
-    if !missing.is_empty() {
-        return Err(Failure::violated(format!("{service} does not show {}", missing.join(", ")))
-            .titled(&format!("{service} lacks {} of its metrics", missing.len()))
-            .fixed_by("Turn the client's metrics on."));
-    }
-    let (before, published) = first.asked();
-    // Something that the next figures must have in them, and these never.
-    service.thing("resource", 0).await?;
-    let limit = Duration::from_secs_f64(f64::from(seconds) + SLACK);
-    let (after, again) = Until::within(limit)
+/// Waits until the client publishes its statistics again, and returns the seconds since the
+/// previous time. Fails unless that is about `expected_seconds`, the setting at `place`.
+async fn measure_interval(
+    client: &Service,
+    expected_seconds: u32,
+    place: Option<Place>,
+) -> Step<f64> {
+    let scrape = Scrape::fetch(client).await?;
+    check_has_all_metrics(client, &scrape)?;
+    let first = scrape.statistics();
+
+    // The next statistics must count this request, and the first cannot have counted it.
+    client.thing("resource", 0).await?;
+    let timeout = Duration::from_secs_f64(f64::from(expected_seconds) + TOLERANCE_SECONDS);
+    let second = Until::within(timeout)
         .every(Duration::from_millis(200))
-        .met::<_, Failure, _>(format!("{service} to publish its statistics again"), || async {
-            let (asked, at) = Scrape::of(service).await?.asked();
-            Ok(if at > published {
-                Look::Ready((asked, at))
-            } else {
-                Look::NotYet(format!("{asked} requests in those of before"))
-            })
-        })
+        .met(format!("{client} to publish its statistics again"), || poll_newer(client, &first))
         .await
-        .map_err(|failure| failure.pointing_to(place.clone()))?;
-    let between = again - published;
-    if (between - f64::from(seconds)).abs() > SLACK {
-        return Err(Failure::violated(format!("{service} publishes them after {between:.1} s"))
-            .titled(&format!("{service} publishes its statistics only after {between:.1} s"))
+        .map_err(|failure: Failure| failure.pointing_to(place.clone()))?;
+
+    let interval = second.timestamp - first.timestamp;
+    if (interval - f64::from(expected_seconds)).abs() > TOLERANCE_SECONDS {
+        return Err(Failure::violated(format!("{client} publishes them after {interval:.1} s"))
+            .titled(&format!("{client} publishes its statistics only after {interval:.1} s"))
             .pointing_to(place));
     }
-    if after <= before {
+    if second.requests <= first.requests {
         return Err(Failure::violated(format!(
-            "{service} publishes {after} requests, and had {before} before another one"
+            "{client} publishes {} requests, and had {} before another one",
+            second.requests, first.requests
         )));
     }
-    Ok(between)
+    Ok(interval)
+}
+
+fn check_has_all_metrics(client: &Service, scrape: &Scrape) -> Step {
+    let missing: Vec<&str> =
+        METRICS.names().into_iter().filter(|name| scrape.sum(name).is_none()).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::violated(format!("{client} does not show {}", missing.join(", ")))
+        .titled(&format!("{client} lacks {} of its metrics", missing.len()))
+        .fixed_by("Turn the client's metrics on."))
+}
+
+/// Checks once whether the client has published newer statistics than `previous`.
+async fn poll_newer(
+    client: &Service,
+    previous: &PublishedStatistics,
+) -> Step<Look<PublishedStatistics>> {
+    let current = Scrape::fetch(client).await?.statistics();
+    if current.timestamp > previous.timestamp {
+        Ok(Look::Ready(current))
+    } else {
+        Ok(Look::NotYet(format!("{} requests in those of before", current.requests)))
+    }
 }
 
 /// Reads `/metrics` of each client until its cache figures change. The interval may differ by 2
 /// seconds. Fix: Set `PublishIntervalSeconds` to {1}.
 #[then(expr = "the clients publish their statistics every {int} seconds")]
 async fn statistics_are_published_every(world: &mut World, seconds: u32) -> Step {
-    let (services, place) = (
-        cache_clients(world).await?,
-        world.stage.place_of_service_setting("PublishIntervalSeconds"),
-    );
-    let times =
-        try_join_all(services.iter().map(|service| interval(service, seconds, place.clone())))
-            .await?;
-    let times: Vec<String> = times.iter().map(|time| format!("{time:.1}")).collect();
+    let clients = cache_clients(world).await?;
+    let place = world.stage.place_of_service_setting("PublishIntervalSeconds");
+
+    let measurements =
+        clients.iter().map(|client| measure_interval(client, seconds, place.clone()));
+    let intervals = try_join_all(measurements).await?;
+
+    let formatted: Vec<String> =
+        intervals.iter().map(|interval| format!("{interval:.1}")).collect();
     world.stage.note(format!(
         "{} clients publish their statistics after {} s",
-        times.len(),
-        times.join(", ")
+        formatted.len(),
+        formatted.join(", ")
     ));
     Ok(())
 }

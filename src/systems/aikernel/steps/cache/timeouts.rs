@@ -1,27 +1,35 @@
 //! Steps about clients whose Redis is missing or does not answer.
 
-use super::{Service, Status, has_not_ended, ready_clients};
+use super::{Service, Status, cache_clients, has_not_ended, ready_clients};
 use crate::{
+    manifest::Place,
     plan::spec::declare,
     scenario::steps::{Failure, Step, World},
     survival::run::{FaultKind, Run},
-    systems::aikernel::steps::cache::cache_clients,
 };
 use cucumber::{then, when};
 use futures::future::try_join_all;
 use std::time::Duration;
 
-/// What two busy cores add to a time-out.
-const SLACK: Duration = Duration::from_secs(1);
+/// How much longer than its timeout a client may wait on two busy cores.
+const TOLERANCE: Duration = Duration::from_secs(1);
+
+/// How long a client waited for a frozen Redis.
+struct MeasuredWaits {
+    answer_ms: u64,
+    /// Only measured if `answer_ms` is as expected, and 0 otherwise.
+    connection_ms: u64,
+}
 
 declare!(clients_are_started_alone: MayAddPods, Names(1, "variant"));
 /// Applies this variant of the manifests without the workload that runs Redis.
 #[when(expr = "the clients of the variant {string} are started, and Redis is not")]
 async fn clients_are_started_alone(world: &mut World, variant: String) -> Step {
-    let (set, redis) = (world.stage.take_set(&variant).await?, world.stage.redis()?);
-    let others: Vec<_> =
+    let set = world.stage.take_set(&variant).await?;
+    let redis = world.stage.redis()?;
+    let other_objects: Vec<_> =
         set.objects.iter().filter(|object| object.key() != redis.workload).cloned().collect();
-    world.stage.apply(&others).await
+    world.stage.apply(&other_objects).await
 }
 
 /// Applies the rest of the manifests, with Redis, and waits until it is ready.
@@ -36,111 +44,125 @@ async fn redis_is_started_too(world: &mut World) -> Step {
 /// without the cache.
 #[then(expr = "each client answers without Redis after {int} connection attempts")]
 async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
-    let place = world.stage.place_of_service_setting("ConnectRetry");
-    let abort = world.stage.place_of_service_setting("AbortOnConnectFail");
-    let explain_exit = |failure: Failure| {
-        let failure =
-            failure.titled("a client exits when it starts without Redis, expected it to go on");
-        failure.pointing_to(abort.clone()).fixed_by("Set `AbortOnConnectFail` to false.")
-    };
-    let services = ready_clients(world, |failure, _| explain_exit(failure)).await?;
+    let retry_place = world.stage.place_of_service_setting("ConnectRetry");
+    let abort_place = world.stage.place_of_service_setting("AbortOnConnectFail");
+    let clients =
+        ready_clients(world, |failure, _| explain_exit(failure, abort_place.clone())).await?;
     let target = world.stage.target().await?;
+
     let mut failures = Vec::new();
-    for service in services {
-        let status = service
-            .wait_until(world.stage.default_timeout(), "go on without Redis", |status| {
-                status.gave_up_after > 0
-            })
+    for client in clients {
+        let timeout = world.stage.default_timeout();
+        let result = client
+            .wait_until(timeout, "go on without Redis", |status| status.gave_up_after > 0)
             .await;
-        target.get(&service.pod).await?.iter().try_for_each(has_not_ended).map_err(explain_exit)?;
-        let status = status.map_err(|failure| failure.pointing_to(place.clone()))?;
-        if status.gave_up_after != attempts {
-            failures.push(
-                Failure::violated(format!(
-                    "{service} went on after {} attempts",
-                    status.gave_up_after
-                ))
-                .pointing_to(place.clone())
-                .fixed_by(format!("Set `ConnectRetry` to {attempts}.")),
-            );
+
+        // A client that has exited also fails the wait, so the exit is checked first.
+        if let Some(pod) = target.get(&client.pod).await? {
+            has_not_ended(&pod).map_err(|failure| explain_exit(failure, abort_place.clone()))?;
         }
-        let thing = service.thing("resource", 0).await?;
-        if thing.from_cache || thing.text.is_empty() {
+
+        let status = result.map_err(|failure| failure.pointing_to(retry_place.clone()))?;
+        if status.gave_up_after != attempts {
+            let message = format!("{client} went on after {} attempts", status.gave_up_after);
+            let failure = Failure::violated(message)
+                .pointing_to(retry_place.clone())
+                .fixed_by(format!("Set `ConnectRetry` to {attempts}."));
+            failures.push(failure);
+        }
+
+        let response = client.thing("resource", 0).await?;
+        if response.from_cache || response.text.is_empty() {
             return Err(Failure::broken(format!(
-                "{service} has {} from a Redis that is not there",
-                thing.key
+                "{client} has {} from a Redis that is not there",
+                response.key
             )));
         }
     }
     Failure::all(failures)
 }
 
+/// Blames the exit of a client on the setting `AbortOnConnectFail` at `place`.
+fn explain_exit(failure: Failure, place: Option<Place>) -> Failure {
+    failure
+        .titled("a client exits when it starts without Redis, expected it to go on")
+        .pointing_to(place)
+        .fixed_by("Set `AbortOnConnectFail` to false.")
+}
+
 declare!(every_redis_is_frozen: InjectsFault);
 /// Pauses the processes of every Redis: connections stay open, but no command gets an answer.
 #[when("every Redis is frozen")]
 async fn every_redis_is_frozen(world: &mut World) -> Step {
-    let freeze = async |run: &Run| {
-        let all: Vec<_> =
-            run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
-        Ok(run.inject_fault(FaultKind::Freeze, &all).await?)
-    };
-    world.inject_with(Some(FaultKind::Freeze.event()), freeze).await
+    world
+        .inject_with(Some(FaultKind::Freeze.event()), async |run: &Run| {
+            let redis_members: Vec<_> =
+                run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
+            Ok(run.inject_fault(FaultKind::Freeze, &redis_members).await?)
+        })
+        .await
 }
 
 /// Measures how long the clients wait for a frozen Redis. They may take up to 1 second longer than
 /// this limit.
 #[then(expr = "each client waits {int} ms for an answer, and as long for a connection")]
-async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
-    let services = cache_clients(world).await?;
-    let waits = services.iter().map(|service| waits_of(service, wanted));
-    let waits = try_join_all(waits).await?;
+async fn each_client_waits(world: &mut World, expected_ms: u64) -> Step {
+    let clients = cache_clients(world).await?;
+    let measurements = clients.iter().map(|client| measure_waits(client, expected_ms));
+    let all_waits = try_join_all(measurements).await?;
+
     let mut failures = Vec::new();
-    for (service, (answer, connection)) in services.iter().zip(waits.iter().copied()) {
-        let measured =
-            [(answer, "an answer", "SyncTimeout"), (connection, "a connection", "ConnectTimeout")];
-        // The second wait is measured only if the first is right.
-        if let Some((took, what, setting)) =
-            measured.into_iter().find(|(took, ..)| !is_about(*took, wanted))
-        {
-            let words = format!("{service} waits {took} ms for {what}");
-            failures.push(
-                Failure::violated(words)
-                    .titled(&format!("{service} waits {took} ms for {what}, expected {wanted} ms"))
-                    .pointing_to(world.stage.place_of_service_setting(setting))
-                    .fixed_by(format!("Set `{setting}` to {wanted}.")),
-            );
-        }
+    for (client, waits) in clients.iter().zip(&all_waits) {
+        let (took_ms, awaited, setting) = if !is_about(waits.answer_ms, expected_ms) {
+            (waits.answer_ms, "an answer", "SyncTimeout")
+        } else if !is_about(waits.connection_ms, expected_ms) {
+            (waits.connection_ms, "a connection", "ConnectTimeout")
+        } else {
+            continue;
+        };
+
+        let title = format!("{client} waits {took_ms} ms for {awaited}, expected {expected_ms} ms");
+        let failure = Failure::violated(format!("{client} waits {took_ms} ms for {awaited}"))
+            .titled(&title)
+            .pointing_to(world.stage.place_of_service_setting(setting))
+            .fixed_by(format!("Set `{setting}` to {expected_ms}."));
+        failures.push(failure);
     }
     Failure::all(failures)?;
-    let (answer, connection) =
-        waits.into_iter().fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)));
+
+    let answer_ms = all_waits.iter().map(|waits| waits.answer_ms).max().unwrap_or(0);
+    let connection_ms = all_waits.iter().map(|waits| waits.connection_ms).max().unwrap_or(0);
     world.stage.note(format!(
-        "clients wait {answer} ms at most for an answer, and {connection} ms for a connection"
+        "clients wait {answer_ms} ms at most for an answer, and {connection_ms} ms for a connection"
     ));
     Ok(())
 }
 
-fn is_about(took: u64, wanted: u64) -> bool {
-    took.checked_sub(wanted).is_some_and(|more| Duration::from_millis(more) <= SLACK)
+/// Whether a wait took at least the expected time, and at most [`TOLERANCE`] longer.
+fn is_about(took_ms: u64, expected_ms: u64) -> bool {
+    took_ms >= expected_ms && Duration::from_millis(took_ms - expected_ms) <= TOLERANCE
 }
 
-/// How long a client that has a connection waits for an answer and, if that is as wanted, for
-/// another connection.
-async fn waits_of(service: &Service, wanted: u64) -> Step<(u64, u64)> {
-    let before: Status = service.get("/redis").await?;
+/// Measures how long a connected client waits for an answer from a frozen Redis, and then how long
+/// it waits for a new connection.
+async fn measure_waits(client: &Service, expected_ms: u64) -> Step<MeasuredWaits> {
+    let before: Status = client.get("/redis").await?;
     if !before.is_used {
-        return Err(Failure::broken(format!("{service} has no connection on which it could wait")));
+        return Err(Failure::broken(format!("{client} has no connection on which it could wait")));
     }
-    let thing = service.thing("resource", 0).await?;
-    if thing.from_cache {
-        return Err(Failure::broken(format!("{service} has an answer from a frozen Redis")));
+
+    let response = client.thing("resource", 0).await?;
+    if response.from_cache {
+        return Err(Failure::broken(format!("{client} has an answer from a frozen Redis")));
     }
-    if !is_about(thing.took_ms, wanted) {
-        return Ok((thing.took_ms, 0));
+    let answer_ms = response.took_ms;
+    if !is_about(answer_ms, expected_ms) {
+        return Ok(MeasuredWaits { answer_ms, connection_ms: 0 });
     }
-    let limit = Duration::from_millis(wanted) * 2 + SLACK;
+
+    let timeout = Duration::from_millis(expected_ms) * 2 + TOLERANCE;
     let has_failed =
         |status: &Status| status.last_failure_ms.is_some() && status.attempts > before.attempts;
-    let status = service.wait_until(limit, "give up an attempt to connect", has_failed).await?;
-    Ok((thing.took_ms, status.last_failure_ms.unwrap_or_default()))
+    let status = client.wait_until(timeout, "give up an attempt to connect", has_failed).await?;
+    Ok(MeasuredWaits { answer_ms, connection_ms: status.last_failure_ms.unwrap_or_default() })
 }

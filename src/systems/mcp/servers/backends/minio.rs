@@ -1,4 +1,4 @@
-//! Tenants with an account at an object store each, as MinIO and S3 have them.
+//! The backend of the `minio` server. Each tenant has an account at an S3-compatible object store.
 
 use super::{Backend, exposed};
 use crate::{base::time::written, systems::mcp::object_store::signature::Account};
@@ -14,16 +14,16 @@ use std::time::{Duration, SystemTime};
 use tokio::{net::TcpStream, time::timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// More than the names of a thousand buckets take, as many as an account may have.
-const LONGEST: usize = 1 << 20;
+/// Enough for the names of a thousand buckets, which is the limit for an account.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// The server called `minio`.
+/// Lists the buckets in a tenant's object store.
 pub(crate) struct Minio;
 
 /// What a tenant is registered with.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Parameters {
+pub(crate) struct MinioParameters {
     tenant_id: String,
     /// `http://host:port`.
     endpoint: String,
@@ -35,67 +35,91 @@ pub(crate) struct Parameters {
     secret_key: SecretString,
 }
 
-impl Backend for Minio {
-    type Parameters = Parameters;
-    /// Where the tenant's store is, and with what to sign there.
-    type Pool = (String, Parameters);
-    const TOOL: (&'static str, &'static str) = ("list_buckets", "Names the buckets of a tenant.");
+/// Everything needed to send a request for a tenant. Each request opens a new connection.
+#[derive(Clone)]
+pub(crate) struct MinioClient {
+    /// The object store's `host` or `host:port`.
+    authority: String,
+    parameters: MinioParameters,
+}
 
-    fn tenant(parameters: &Parameters) -> &str {
+impl Backend for Minio {
+    type Parameters = MinioParameters;
+    type Pool = MinioClient;
+
+    const TOOL_NAME: &'static str = "list_buckets";
+    const TOOL_DESCRIPTION: &'static str = "Names the buckets of a tenant.";
+
+    fn tenant(parameters: &MinioParameters) -> &str {
         &parameters.tenant_id
     }
 
-    fn open(parameters: &Parameters) -> anyhow::Result<Self::Pool> {
-        let address: Uri = parameters.endpoint.parse().context("the endpoint is no address")?;
-        match (address.scheme_str(), address.authority()) {
-            (Some("http"), Some(authority)) => Ok((authority.to_string(), parameters.clone())),
+    fn open(parameters: &MinioParameters) -> anyhow::Result<MinioClient> {
+        let endpoint: Uri = parameters.endpoint.parse().context("the endpoint is no address")?;
+        match (endpoint.scheme_str(), endpoint.authority()) {
+            (Some("http"), Some(authority)) => {
+                Ok(MinioClient { authority: authority.to_string(), parameters: parameters.clone() })
+            }
             _ => bail!("the endpoint must be http://HOST:PORT"),
         }
     }
 
-    async fn work((authority, parameters): &Self::Pool) -> anyhow::Result<Vec<String>> {
-        timeout(TIMEOUT, buckets(authority, parameters))
+    async fn work(client: &MinioClient) -> anyhow::Result<Vec<String>> {
+        timeout(TIMEOUT, client.list_buckets())
             .await
             .with_context(|| format!("no answer within {TIMEOUT:?}"))?
     }
 }
 
-async fn buckets(authority: &str, parameters: &Parameters) -> anyhow::Result<Vec<String>> {
-    let address =
-        if authority.contains(':') { authority.to_owned() } else { format!("{authority}:80") };
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(TcpStream::connect(address).await?)).await?;
-    // It ends with its sender; what goes wrong also fails the request.
-    tokio::spawn(connection);
-    let mut request = Request::get("/").header(HOST, authority).body(Body::empty())?;
-    let account = Account {
-        name: parameters.access_key.expose_secret(),
-        secret: parameters.secret_key.expose_secret(),
-    };
-    let (method, uri) = (request.method().clone(), request.uri().clone());
-    account.sign(
-        &method,
-        &uri,
-        request.headers_mut(),
-        &written(SystemTime::now(), "%Y%m%dT%H%M%SZ"),
-    )?;
-    let answer = sender.send_request(request).await?;
-    let status = answer.status();
-    let body = axum::body::to_bytes(Body::new(answer.into_body()), LONGEST).await?;
-    let text = String::from_utf8_lossy(&body);
-    if status != StatusCode::OK {
-        bail!(
-            "the store answers {status}: {}",
-            elements(&text, "Message").next().unwrap_or_default()
-        );
+impl MinioClient {
+    async fn list_buckets(&self) -> anyhow::Result<Vec<String>> {
+        let authority = &self.authority;
+        let address =
+            if authority.contains(':') { authority.clone() } else { format!("{authority}:80") };
+        let stream = TcpStream::connect(address).await?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        // The task ends when `sender` is dropped. An error in it also fails the request.
+        tokio::spawn(connection);
+
+        let request = self.signed_request()?;
+        let response = sender.send_request(request).await?;
+        let status = response.status();
+        let body = Body::new(response.into_body());
+        let bytes = axum::body::to_bytes(body, MAX_RESPONSE_BYTES).await?;
+        let xml = String::from_utf8_lossy(&bytes);
+
+        if status != StatusCode::OK {
+            let message = element_texts(&xml, "Message").into_iter().next().unwrap_or_default();
+            bail!("the store answers {status}: {message}");
+        }
+        // Only buckets have a `Name`. The owner has a `DisplayName`.
+        Ok(element_texts(&xml, "Name"))
     }
-    // The owner has a `DisplayName`; buckets alone have a `Name`.
-    Ok(elements(&text, "Name").map(ToOwned::to_owned).collect())
+
+    /// Builds the request that lists all buckets, signed with the tenant's keys.
+    fn signed_request(&self) -> anyhow::Result<Request<Body>> {
+        let mut request =
+            Request::get("/").header(HOST, self.authority.as_str()).body(Body::empty())?;
+        let account = Account {
+            name: self.parameters.access_key.expose_secret(),
+            secret: self.parameters.secret_key.expose_secret(),
+        };
+
+        let method = request.method().clone();
+        let uri = request.uri().clone();
+        let now = written(SystemTime::now(), "%Y%m%dT%H%M%SZ");
+        account.sign(&method, &uri, request.headers_mut(), &now)?;
+        Ok(request)
+    }
 }
 
-/// What stands in each element of that name; names of buckets have no letters that XML would write otherwise.
-fn elements<'a>(xml: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
-    let begin = format!("<{name}>");
-    let parts: Vec<&str> = xml.split(begin.as_str()).skip(1).collect();
-    parts.into_iter().filter_map(|part| part.split('<').next())
+/// Returns the text of each XML element with this name. Nothing is unescaped, because bucket names
+/// have no characters that XML escapes.
+fn element_texts(xml: &str, name: &str) -> Vec<String> {
+    let start_tag = format!("<{name}>");
+    xml.split(start_tag.as_str())
+        .skip(1)
+        .filter_map(|after_tag| after_tag.split('<').next())
+        .map(ToOwned::to_owned)
+        .collect()
 }

@@ -1,4 +1,6 @@
-//! Reads what tools answer and what servers store. The documents prescribe no format for either.
+//! Interprets the answers of tools, the logs of servers, and the JSON that servers store.
+//!
+//! The design documents prescribe no format for any of these, so the functions here are heuristics.
 
 use crate::{
     base::redact::names::{ANY, mentions},
@@ -12,7 +14,7 @@ use serde_json::Value;
 pub(super) enum Expected {
     /// The answer contains the tenant's table, bucket or text.
     Text(String),
-    /// The answer is always this.
+    /// The answer is always this value.
     Answer(Value),
     /// The answer varies, and an unknown tenant gets an error.
     Success,
@@ -28,19 +30,20 @@ impl Expected {
     }
 }
 
-/// Many tools return their errors as ordinary results, such as `{"success": false}`. Those count as
-/// refusals.
+/// Unwraps a tool's answer, and turns it into a refusal if it reports an error. Many tools return
+/// their errors as ordinary results, such as `{"success": false}`.
 pub(super) fn interpret(called: Called) -> Called {
     let Called::Done(answer) = called else { return called };
-    let answer = unwrapped(answer);
+    let answer = unwrap_result(answer);
     if is_error(&answer) { Called::Refused(as_text(&answer)) } else { Called::Done(answer) }
 }
 
-/// Libraries wrap a plain result in `{"result": …}`, and tools return JSON as text.
-fn unwrapped(answer: Value) -> Value {
+/// Removes the `{"result": …}` in which libraries wrap a plain result, and parses JSON that a tool
+/// returned as text.
+fn unwrap_result(answer: Value) -> Value {
     match answer {
         Value::Object(mut fields) if fields.len() == 1 && fields.contains_key("result") => {
-            unwrapped(fields["result"].take())
+            unwrap_result(fields["result"].take())
         }
         Value::String(text) if text.starts_with(['{', '[']) => {
             serde_json::from_str(&text).unwrap_or(Value::String(text))
@@ -50,38 +53,48 @@ fn unwrapped(answer: Value) -> Value {
 }
 
 fn is_error(answer: &Value) -> bool {
-    let is_failure = |text: &str| {
-        words(text)
-            .first()
-            .is_some_and(|word| matches!(word.as_str(), "error" | "failed" | "failure"))
-    };
     match answer {
-        Value::Object(_) => match answer["success"].as_bool().or(answer["ok"].as_bool()) {
-            Some(succeeded) => !succeeded,
-            None => {
-                answer["error"].is_object()
-                    || answer["error"] == true
-                    || answer["error"].as_str().is_some_and(|error| !error.is_empty())
-                    || answer["status"].as_str().is_some_and(is_failure)
-            }
-        },
-        Value::String(text) => {
-            let lower = text.to_lowercase();
-            is_failure(text)
-                || ["not found", "unknown tenant", "no such tenant", "not registered"]
-                    .iter()
-                    .any(|phrase| lower.contains(phrase))
-        }
+        Value::Object(_) => is_error_object(answer),
+        Value::String(text) => is_error_text(text),
         _ => false,
     }
 }
 
-/// A string without its quotes, anything else as JSON.
+fn is_error_object(answer: &Value) -> bool {
+    // An explicit flag overrides all other fields.
+    if let Some(succeeded) = answer["success"].as_bool().or(answer["ok"].as_bool()) {
+        return !succeeded;
+    }
+
+    let has_error = match &answer["error"] {
+        Value::Object(_) | Value::Bool(true) => true,
+        Value::String(message) => !message.is_empty(),
+        _ => false,
+    };
+    has_error || answer["status"].as_str().is_some_and(starts_with_error_word)
+}
+
+fn is_error_text(text: &str) -> bool {
+    const UNKNOWN_TENANT: &[&str] =
+        &["not found", "unknown tenant", "no such tenant", "not registered"];
+    starts_with_error_word(text) || contains_any(&text.to_lowercase(), UNKNOWN_TENANT)
+}
+
+fn starts_with_error_word(text: &str) -> bool {
+    words(text).first().is_some_and(|word| matches!(word.as_str(), "error" | "failed" | "failure"))
+}
+
+fn contains_any(text: &str, parts: &[&str]) -> bool {
+    parts.iter().any(|part| text.contains(part))
+}
+
+/// Returns a string without its quotes, and any other value as JSON.
 pub(super) fn as_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned)
 }
 
-/// Every scalar, with the name of the field that holds it.
+/// Returns every scalar in the value, with the name of the field that holds it. A scalar outside
+/// any object gets `name`.
 pub(super) fn scalars<'a>(name: &'a str, value: &'a Value) -> Vec<(&'a str, &'a Value)> {
     match value {
         Value::Object(fields) => {
@@ -94,17 +107,30 @@ pub(super) fn scalars<'a>(name: &'a str, value: &'a Value) -> Vec<(&'a str, &'a 
 
 /// Whether the text is in the value, and not just as a part of a longer name.
 pub(super) fn contains(value: &Value, text: &str) -> bool {
-    let of_name = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '-');
-    let is_in = |whole: &str| {
-        whole.match_indices(text).any(|(at, _)| {
-            !whole[..at].ends_with(of_name) && !whole[at + text.len()..].starts_with(of_name)
-        })
-    };
-    scalars("", value).into_iter().any(|(_, scalar)| is_in(&as_text(scalar)))
+    scalars("", value).into_iter().any(|(_, scalar)| contains_whole_name(&as_text(scalar), text))
 }
 
-/// Whether the answer to a registration warns of something that the usual answer does not.
+fn contains_whole_name(text: &str, name: &str) -> bool {
+    for (start, _) in text.match_indices(name) {
+        let before = &text[..start];
+        let after = &text[start + name.len()..];
+        if !before.ends_with(is_name_letter) && !after.starts_with(is_name_letter) {
+            return true;
+        }
+    }
+    false
+}
+
+fn is_name_letter(letter: char) -> bool {
+    letter.is_alphanumeric() || matches!(letter, '_' | '-')
+}
+
+/// Whether the answer to a registration has more warning words than the server's usual answer.
 pub(super) fn warns(answer: &Value, usual: &Value) -> bool {
+    count_warning_words(answer) > count_warning_words(usual)
+}
+
+fn count_warning_words(answer: &Value) -> usize {
     const WARNINGS: [&str; 16] = [
         "false",
         "not",
@@ -123,69 +149,100 @@ pub(super) fn warns(answer: &Value, usual: &Value) -> bool {
         "unable",
         "unsaved",
     ];
-    let count = |value: &Value| {
-        words(&value.to_string()).iter().filter(|word| WARNINGS.contains(&word.as_str())).count()
-    };
-    count(answer) > count(usual)
+    words(&answer.to_string()).iter().filter(|word| WARNINGS.contains(&word.as_str())).count()
 }
 
 /// Whether a log line reports a problem with Redis or with saving.
 pub(super) fn is_outage_warning(line: &str) -> bool {
+    const STORAGE: &[&str] = &["redis", "6379", "connect", "persist", "sav", "stor", "memory"];
+    const PROBLEM: &[&str] = &[
+        "warn",
+        "err",
+        "fail",
+        "refused",
+        "unavail",
+        "unreach",
+        "unable",
+        "not ",
+        "n't ",
+        "no redis",
+        "without",
+        "lost",
+        "down",
+        "timeout",
+        "timed out",
+    ];
+
     let line = line.to_lowercase();
-    let has = |parts: &[&str]| parts.iter().any(|part| line.contains(part));
-    // The name of a server, such as mcp-postgres, may begin each of its lines.
-    let is_of_backend =
-        has(&["5432", ":9000", "pool", "psycopg", "asyncpg", "to postgres", "to minio"])
-            && !has(&["redis", "6379", "persist"]);
-    has(&["redis", "6379", "connect", "persist", "sav", "stor", "memory"])
-        && has(&[
-            "warn",
-            "err",
-            "fail",
-            "refused",
-            "unavail",
-            "unreach",
-            "unable",
-            "not ",
-            "n't ",
-            "no redis",
-            "without",
-            "lost",
-            "down",
-            "timeout",
-            "timed out",
-        ])
-        && !has(&["deprecat"])
-        && !is_of_backend
+    if line.contains("deprecat") || is_about_backend(&line) {
+        return false;
+    }
+    contains_any(&line, STORAGE) && contains_any(&line, PROBLEM)
 }
 
-/// The first argument that the stored JSON lacks. Fields may be renamed, nested or joined to a URL.
-/// The key holds the tenant's id.
+/// Whether a lower-case log line is about a tenant's database or object store, and not about Redis.
+fn is_about_backend(line: &str) -> bool {
+    // A bare `postgres` is no sign: each line may begin with the server's name, `mcp-postgres`.
+    const BACKEND: &[&str] =
+        &["5432", ":9000", "pool", "psycopg", "asyncpg", "to postgres", "to minio"];
+    const REDIS: &[&str] = &["redis", "6379", "persist"];
+    contains_any(line, BACKEND) && !contains_any(line, REDIS)
+}
+
+/// Describes the first argument of a registration that the stored JSON lacks or has changed.
+/// Returns `None` if all are stored.
+///
+/// Fields may be renamed, nested or joined to a URL. The tenant's id need not be stored, because
+/// the key holds it.
 pub(super) fn difference(tenant: &str, arguments: &Value, stored: &Value) -> Option<String> {
-    let fields = scalars("", stored);
-    scalars("", arguments).into_iter().filter(|(_, value)| **value != tenant).find_map(
-        |(name, value)| {
-            let text = as_text(value);
-            let text = text.trim_start_matches("http://");
-            let is_secret = mentions(name, ANY) || words(name).iter().any(|word| word == "dsn");
-            // The document recommends encrypting secrets. A cipher text is longer than its secret,
-            // and a mask is not.
-            let is_cipher = |(field, kept): &(&str, &Value)| {
-                field.contains(name) && kept.as_str().is_some_and(|kept| kept.len() > text.len())
-            };
-            if is_secret && fields.iter().any(is_cipher) {
-                return None;
-            }
-            if let Some((_, kept)) = fields.iter().find(|(field, _)| words(field) == words(name)) {
-                return (!contains(kept, text)).then(|| format!("{name} has another value"));
-            }
-            let parts = text.trim_start_matches("postgresql://").split([':', '@', '/']);
-            let is_stored =
-                |part: &str| contains(stored, part) || contains(stored, &part.replace('=', "%3D"));
-            (!value.is_boolean() && !parts.into_iter().all(is_stored))
-                .then(|| format!("{name} is missing"))
-        },
-    )
+    scalars("", arguments)
+        .into_iter()
+        .filter(|(_, value)| **value != tenant)
+        .find_map(|(name, value)| argument_difference(name, value, stored))
+}
+
+/// Describes how the stored JSON differs from one argument. Returns `None` if it has the argument.
+fn argument_difference(name: &str, value: &Value, stored: &Value) -> Option<String> {
+    let text = as_text(value);
+    let text = text.trim_start_matches("http://");
+    if is_encrypted_secret(name, text, stored) {
+        return None;
+    }
+
+    // A field with the argument's name must have its value.
+    for (field, stored_value) in scalars("", stored) {
+        if words(field) == words(name) {
+            let is_same = contains(stored_value, text);
+            return if is_same { None } else { Some(format!("{name} has another value")) };
+        }
+    }
+
+    // Otherwise the value may be anywhere, and a URL may be stored in parts.
+    let mut parts = text.trim_start_matches("postgresql://").split([':', '@', '/']);
+    if value.is_boolean() || parts.all(|part| contains_plain_or_escaped(stored, part)) {
+        return None;
+    }
+    Some(format!("{name} is missing"))
+}
+
+/// Whether the argument is a secret that is stored encrypted, as the document recommends.
+fn is_encrypted_secret(name: &str, plain_text: &str, stored: &Value) -> bool {
+    let is_secret = mentions(name, ANY) || words(name).iter().any(|word| word == "dsn");
+    if !is_secret {
+        return false;
+    }
+
+    // A cipher text is longer than its secret, and a mask such as `***` is not.
+    scalars("", stored)
+        .into_iter()
+        .filter(|(field, _)| field.contains(name))
+        .filter_map(|(_, value)| value.as_str())
+        .any(|stored_text| stored_text.len() > plain_text.len())
+}
+
+/// Whether the text is in the value, either as it is or with `=` escaped for a URL.
+fn contains_plain_or_escaped(value: &Value, text: &str) -> bool {
+    contains(value, text) || contains(value, &text.replace('=', "%3D"))
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
-//! The backend of a tenant: a real PostgreSQL or an object store in a pod of the scenario, and the
-//! values that lead to it.
+//! Starts the backend of a tenant: a real PostgreSQL or an object store, in a pod of the scenario.
+//!
+//! Also fills in placeholders such as `{host}` and `{password}` in a tool's arguments, so that a
+//! server can reach that backend.
 
-use super::{Register, Server};
+use super::{BackendKey, Register, Server, TenantKey};
 use crate::{
     config_file::mcp::ServerKind,
     manifest::words,
@@ -14,11 +16,11 @@ use crate::{
 use cucumber::given;
 use serde_json::{Map, Value, json};
 
-/// Any user but root.
+/// The user that backends run as. Any user but root would do.
 const UID: u32 = 70;
-/// Creates a database with one table and serves it without syncing. Servers may open a full pool
-/// for each tenant.
-const DATABASE: &str = r#"
+/// Creates a database with one table and serves it without syncing. It allows many connections,
+/// because servers may open a full pool for each tenant.
+const POSTGRES_SCRIPT: &str = r#"
 umask 077
 printf %s "$PASSWORD" > /tmp/password
 initdb --pgdata=/data/database --username="$OWNER" --pwfile=/tmp/password --auth=scram-sha-256 --locale=C --encoding=UTF8 --no-sync > /tmp/initdb.log
@@ -28,13 +30,17 @@ echo "CREATE TABLE \"$TABLE\" ()" | postgres --single -F -D /data/database postg
 exec postgres -D /data/database -k /tmp -c listen_addresses='*' -c fsync=off -c jit=off -c max_connections=300
 "#;
 
+/// The user name of every backend.
 const USER: &str = "owner";
-/// It needs no escaping in a connection string. The evidence learns it before it is used.
+/// The password of every backend. It needs no escaping in a connection string. It is marked as a
+/// secret before it is used, so that the evidence does not show it.
 pub(super) const PASSWORD: &str = "marked-s3cr3t=of=the=tenants";
 /// The table, bucket or text of a tenant for which no step chose one.
 pub(super) const DEFAULT_TEXT: &str = "ledgers";
+/// How much of a text is used for the name of a table or bucket.
+const MAX_MARKER_LETTERS: usize = 32;
 
-/// The port of the backend.
+/// Returns the port that the backend listens on.
 pub(super) fn port(kind: ServerKind) -> u16 {
     if kind == ServerKind::Minio { 9000 } else { 5432 }
 }
@@ -43,21 +49,25 @@ fn readiness_probe(kind: ServerKind) -> Value {
     let mut probe = json!({ "periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 60 });
     if kind == ServerKind::Postgres {
         // PostgreSQL listens before it accepts logins.
-        probe["exec"] = json!({ "command": ["pg_isready", "--host=127.0.0.1", "--username", USER, "--dbname=postgres"] });
+        let command = ["pg_isready", "--host=127.0.0.1", "--username", USER, "--dbname=postgres"];
+        probe["exec"] = json!({ "command": command });
     } else {
         probe["tcpSocket"] = json!({ "port": port(kind) });
     }
     probe
 }
 
-/// The text as the name of a table or bucket. It tells one backend from another in a tool's answer.
+/// Turns a text into a valid name for a table or bucket. This marker shows in a tool's answer which
+/// backend the server used.
 pub(super) fn marker(kind: ServerKind, text: &str) -> String {
     let separator = match kind {
         ServerKind::Postgres => "_",
         ServerKind::Minio => "-",
         ServerKind::PdfGenerator => return text.to_owned(),
     };
-    let ascii: String = text.chars().filter(char::is_ascii).take(32).collect();
+
+    let ascii: String = text.chars().filter(char::is_ascii).take(MAX_MARKER_LETTERS).collect();
+    // Padded with `x`, because a bucket's name has at least three characters.
     format!("{:x<3}", words(&ascii).join(separator))
 }
 
@@ -66,12 +76,14 @@ pub(super) fn marker(kind: ServerKind, text: &str) -> String {
 pub(super) struct Values {
     kind: ServerKind,
     pub(super) tenant: String,
+    /// The address of the backend. Empty if this kind of server has none.
     host: String,
+    /// The table, bucket or text by which the tenant is recognised in an answer.
     pub(super) text: String,
 }
 
 impl Values {
-    /// Nothing listens at this backend's address.
+    /// Returns values with a backend address at which nothing listens.
     pub(super) fn unreachable(kind: ServerKind, tenant: &str) -> Self {
         Self {
             kind,
@@ -81,9 +93,10 @@ impl Values {
         }
     }
 
+    /// Returns the value of a placeholder, or `None` if there is no such placeholder.
     fn get(&self, placeholder: &str) -> Option<String> {
         let endpoint = format!("{}:{}", self.host, port(self.kind));
-        Some(match placeholder {
+        let value = match placeholder {
             "tenant" => self.tenant.clone(),
             "TENANT" => self.tenant.to_uppercase(),
             "host" => self.host.clone(),
@@ -96,15 +109,17 @@ impl Values {
             "password" => PASSWORD.into(),
             "text" => self.text.clone(),
             _ => return None,
-        })
+        };
+        Some(value)
     }
 
-    /// A message with placeholders for what differs between scenarios, so that the report shows it
-    /// once.
+    /// Replaces the tenant and the host in a message by placeholders. They differ between
+    /// scenarios, and the report would otherwise repeat the message for each.
     pub(super) fn generalize(&self, message: &str) -> String {
-        let message = ["\"", "'"].iter().fold(message.to_owned(), |text, quote| {
-            text.replace(&format!("{quote}{}{quote}", self.tenant), "{tenant}")
-        });
+        let mut message = message.to_owned();
+        for quote in ["\"", "'"] {
+            message = message.replace(&format!("{quote}{}{quote}", self.tenant), "{tenant}");
+        }
         if self.host.is_empty() { message } else { message.replace(&self.host, "{host}") }
     }
 
@@ -118,6 +133,7 @@ impl Values {
 
     fn fill_value(&self, template: &Value) -> Value {
         match template {
+            // On its own, the port becomes a JSON number.
             Value::String(text) if text == "{port}" => port(self.kind).into(),
             Value::String(text) => self.fill_text(text).into(),
             Value::Array(items) => items.iter().map(|item| self.fill_value(item)).collect(),
@@ -126,66 +142,92 @@ impl Values {
         }
     }
 
+    /// Replaces each known placeholder. Other braces are left as they are.
     fn fill_text(&self, template: &str) -> String {
         let mut parts = template.split('{');
-        let start = parts.next().unwrap_or_default().to_owned();
-        parts.fold(start, |text, part| {
-            match part.split_once('}').and_then(|(name, rest)| Some((self.get(name)?, rest))) {
-                Some((value, rest)) => text + &value + rest,
-                None => text + "{" + part,
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            if let Some((name, rest)) = part.split_once('}')
+                && let Some(value) = self.get(name)
+            {
+                text.push_str(&value);
+                text.push_str(rest);
+            } else {
+                text.push('{');
+                text.push_str(part);
             }
-        })
+        }
+        text
     }
 }
 
+/// Returns a container with a PostgreSQL database that has one table.
+fn postgres_container(table: &str) -> Value {
+    json!({
+        "image": crate::systems::mcp::DATABASE_IMAGE,
+        "command": ["sh", "-ec", POSTGRES_SCRIPT],
+        "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
+        "env": [
+            { "name": "OWNER", "value": USER },
+            { "name": "PASSWORD", "value": PASSWORD },
+            { "name": "TABLE", "value": table },
+            { "name": "TZ", "value": "GMT" },
+        ],
+    })
+}
+
+/// Returns a container with an object store that has one bucket.
+fn minio_container(bucket: &str) -> Value {
+    json!({
+        "image": "quay.io/minio/minio:RELEASE.2025-09-07T16-13-09Z",
+        "args": ["server", "/data"],
+        "env": [
+            { "name": "MINIO_ROOT_USER", "value": USER },
+            { "name": "MINIO_ROOT_PASSWORD", "value": PASSWORD },
+            { "name": "HOME", "value": "/tmp" },
+        ],
+        // Each folder is a bucket. A mount creates one without a shell, which a stand-in may lack.
+        "volumeMounts": [
+            { "name": "data", "mountPath": "/data" },
+            { "name": "data", "mountPath": "/bucket", "subPath": bucket },
+        ],
+    })
+}
+
 impl Stage {
-    /// Starts a backend beside Redis and returns its address.
+    /// Starts a backend in the namespace of Redis and returns its address. The address is empty if
+    /// this kind of server needs no backend.
     async fn start_backend(&mut self, kind: ServerKind, marker: &str) -> Step<String> {
-        let data = json!({ "name": "data", "mountPath": "/data" });
         let (role, mut container) = match kind {
             ServerKind::PdfGenerator => return Ok(String::new()),
-            ServerKind::Postgres => (
-                "database",
-                json!({
-                    "image": crate::systems::mcp::DATABASE_IMAGE, "command": ["sh", "-ec", DATABASE], "volumeMounts": [data],
-                    "env": [
-                        { "name": "OWNER", "value": USER }, { "name": "PASSWORD", "value": PASSWORD },
-                        { "name": "TABLE", "value": marker }, { "name": "TZ", "value": "GMT" },
-                    ],
-                }),
-            ),
-            ServerKind::Minio => (
-                "objects",
-                json!({
-                    "image": "quay.io/minio/minio:RELEASE.2025-09-07T16-13-09Z", "args": ["server", "/data"],
-                    "env": [
-                        { "name": "MINIO_ROOT_USER", "value": USER }, { "name": "MINIO_ROOT_PASSWORD", "value": PASSWORD },
-                        { "name": "HOME", "value": "/tmp" },
-                    ],
-                    // Each folder is a bucket. A mount creates one without a shell, which a
-                    // stand-in may lack.
-                    "volumeMounts": [data, { "name": "data", "mountPath": "/bucket", "subPath": marker }],
-                }),
-            ),
+            ServerKind::Postgres => ("database", postgres_container(marker)),
+            ServerKind::Minio => ("objects", minio_container(marker)),
         };
-        let name = format!("{role}-{}", marker.replace('_', "-"));
-        let (target, namespace) = (self.target().await?, self.redis()?.workload.namespace);
         container["name"] = json!("server");
         container["readinessProbe"] = readiness_probe(kind);
         container["resources"] = json!({ "requests": { "cpu": "50m", "memory": "64Mi" } });
+
+        let target = self.target().await?;
+        let namespace = self.redis()?.workload.namespace;
+        let name = format!("{role}-{}", marker.replace('_', "-"));
         let labels = json!({ "app": name });
         admit_to(target.as_ref(), &namespace, &name, &labels).await?;
+
         let mut pod = lone_pod(&namespace, &name, &labels, UID, container);
         pod.json["spec"]["volumes"] = json!([{ "name": "data", "emptyDir": {} }]);
         let key = pod.key();
         let applied = target.apply(&[pod]).await?;
         self.also_applied(&applied);
+
         self.has_a_program(&key, role)?;
         self.address_of(&key).await
     }
 }
 
-/// The values for a tenant, whose backend runs from now on. Tenants with the same text share one.
+/// Returns the placeholder values for a tenant, and starts its backend unless that already runs.
+///
+/// A table or bucket that an earlier step chose for the tenant overrides `text`. Tenants with the
+/// same text share a backend.
 pub(super) async fn tenant_values(
     world: &mut World,
     server: &Server,
@@ -195,26 +237,30 @@ pub(super) async fn tenant_values(
     let chosen =
         world.state.get::<Register>().texts.get(&server.tenant_key(tenant)).map(String::as_str);
     let text = marker(server.kind, chosen.or(text).unwrap_or(DEFAULT_TEXT));
-    let key = (server.name.clone(), text.clone());
+
+    let key = BackendKey { server: server.name.clone(), marker: text.clone() };
     let host = match world.state.get::<Register>().backends.get(&key) {
         Some(host) => host.clone(),
         None => world.stage.start_backend(server.kind, &text).await?,
     };
     world.state.get_mut::<Register>().backends.insert(key, host.clone());
+
     Ok(Values { kind: server.kind, tenant: tenant.to_owned(), host, text })
 }
 
 /// Names the table in the real PostgreSQL that is started when this tenant is registered.
 #[given(expr = "the tenant {string} has a PostgreSQL database with the table {string}")]
 async fn the_tenant_has_a_database(world: &mut World, tenant: String, table: String) -> Step {
-    world.state.get_mut::<Register>().texts.insert(("postgres".into(), tenant), table);
+    let key = TenantKey { server: "postgres".into(), tenant };
+    world.state.get_mut::<Register>().texts.insert(key, table);
     Ok(())
 }
 
 /// Names the bucket in the object store that is started when this tenant is registered.
 #[given(expr = "the tenant {string} has an object store with the bucket {string}")]
 async fn the_tenant_has_an_object_store(world: &mut World, tenant: String, bucket: String) -> Step {
-    world.state.get_mut::<Register>().texts.insert(("minio".into(), tenant), bucket);
+    let key = TenantKey { server: "minio".into(), tenant };
+    world.state.get_mut::<Register>().texts.insert(key, bucket);
     Ok(())
 }
 

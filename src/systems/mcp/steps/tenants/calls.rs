@@ -1,91 +1,99 @@
-//! Calls a server's tools for a tenant, and checks whether the calls work.
+//! Steps that call a server's tools for a tenant and check the answers. Further steps check the
+//! server's log, and its answer to a plain HTTP request.
 
 use super::{
     Register, Server,
     answer::{contains, interpret, is_outage_warning},
     backend::{Values, marker},
     restarted::unknown_environment,
+    server::running_servers,
     tools::{Invocation, Purpose},
 };
 use crate::{
     base::wait::{Look, Until},
     scenario::steps::{Failure, Step, World, faults},
-    survival::traffic::{Called, HttpRequest},
-    systems::mcp::steps::tenants::server,
+    survival::traffic::{Called, Client, HttpRequest},
+    targets::{ContainerRef, Target},
 };
 use cucumber::{gherkin, then, when};
-use std::time::Duration;
+use serde_json::{Value, json};
+use std::{slice, time::Duration};
 
-/// A warning is in the log by then.
-const LOG_DELAY: Duration = Duration::from_secs(10);
+/// How long a server may take to log a warning.
+const LOG_TIMEOUT: Duration = Duration::from_secs(10);
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Calls a tool once. Only the attempt to open a session is repeated.
+/// Calls a tool once, and records the call in the timeline. Only the attempt to open a session is
+/// retried.
 pub(super) async fn invoke(
     world: &mut World,
     server: &Server,
     invocation: &Invocation,
     values: &Values,
 ) -> Step<Called> {
-    let (client, tool) = (world.client().await?, &invocation.tool);
-    let answer = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(
-        format!("{server} to answer {tool}"),
-        || async {
-            Ok(
-                match client
-                    .call_tool_at(&server.endpoint, tool, values.fill(&invocation.arguments).into())
-                    .await?
-                {
-                    Called::Unreached(reason) => Look::NotYet(reason),
-                    answer => Look::Ready(interpret(answer)),
-                },
-            )
-        },
-    );
-    let answer =
-        world.stage.while_these_start(std::slice::from_ref(&server.workload), answer).await?;
-    let call = serde_json::json!({ "server": server.name, "tool": tool, "tenant": values.tenant, "answer": answer.to_string() });
-    world.stage.evidence().timeline("tool", call);
+    let client = world.client().await?;
+    let tool = &invocation.tool;
+
+    let poll = || poll_tool(&client, server, invocation, values);
+    let timeout = world.stage.default_timeout();
+    let wait = Until::within(timeout).met(format!("{server} to answer {tool}"), poll);
+    let answer = world.stage.while_these_start(slice::from_ref(&server.workload), wait).await?;
+
+    let event = json!({
+        "server": server.name,
+        "tool": tool,
+        "tenant": values.tenant,
+        "answer": answer.to_string(),
+    });
+    world.stage.evidence().timeline("tool", event);
     Ok(answer)
 }
 
-/// Calls the tool that works only for a known tenant. The call does not say where the tenant's
-/// backend is.
-pub(super) async fn call_for(world: &mut World, server: &Server, tenant: &str) -> Step<Called> {
-    invoke(
-        world,
-        server,
-        &server.invocation(Purpose::Call)?,
-        &Values::unreachable(server.kind, tenant),
-    )
-    .await
+/// Tries to call a tool. The result is not ready as long as no session can be opened.
+async fn poll_tool(
+    client: &Client,
+    server: &Server,
+    invocation: &Invocation,
+    values: &Values,
+) -> Step<Look<Called>> {
+    let arguments = values.fill(&invocation.arguments);
+    match client.call_tool_at(&server.endpoint, &invocation.tool, arguments.into()).await? {
+        Called::Unreached(reason) => Ok(Look::NotYet(reason)),
+        answer => Ok(Look::Ready(interpret(answer))),
+    }
 }
 
-/// The inner error says what the server answers instead of its earlier answer.
+/// Calls the tool that works only for a known tenant. The call does not say where the tenant's
+/// backend is, so the server must know that from the registration.
+pub(super) async fn call_for(world: &mut World, server: &Server, tenant: &str) -> Step<Called> {
+    let invocation = server.invocation(Purpose::Call)?;
+    let values = Values::unreachable(server.kind, tenant);
+    invoke(world, server, &invocation, &values).await
+}
+
+/// Checks that a call for the tenant gets the same answer as after its registration. The inner
+/// error describes the answer that it gets instead.
 pub(super) async fn works_as_before(
     world: &mut World,
     server: &Server,
     tenant: &str,
 ) -> Step<Result<(), String>> {
     let expected = world.registered_tenant(server, tenant)?.expected;
-    let works = match call_for(world, server, tenant).await? {
+    let outcome = match call_for(world, server, tenant).await? {
         Called::Done(answer) if expected.is_met_by(&answer) => Ok(()),
         Called::Done(answer) => Err(format!("it gives another answer than before: {answer}")),
         other => Err(other.to_string()),
     };
-    record_tenant(world, server, tenant, works.is_ok());
-    Ok(works)
+    record_tenant(world, server, tenant, outcome.is_ok());
+    Ok(outcome)
 }
 
-/// Lets reports show the registered tenants before and after a fault.
+/// Records whether a registered tenant still works, so that reports can show the tenants before and
+/// after a fault.
 fn record_tenant(world: &mut World, server: &Server, tenant: &str, is_kept: bool) {
     if world.state.get::<Register>().tenants.contains_key(&server.tenant_key(tenant)) {
-        faults::record_item(
-            world,
-            &format!("the {} MCP server", server.name),
-            "tenant",
-            tenant,
-            is_kept,
-        );
+        let owner = format!("the {} MCP server", server.name);
+        faults::record_item(world, &owner, "tenant", tenant, is_kept);
     }
 }
 
@@ -94,31 +102,43 @@ fn record_tenant(world: &mut World, server: &Server, tenant: &str, is_kept: bool
 #[then(expr = "the {string} server works for the tenant {string} as before")]
 async fn the_server_works_as_before(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
-    for server in server::running_servers(world, &server).await? {
-        if let Err(seen) = works_as_before(world, &server, &tenant).await? {
-            let title = format!("{server} does not know {tenant:?} any more");
-            let seen = format!("{title}: {seen}");
-            // The volume is to blame only if Redis has lost the key.
-            let stored = world.stored_tenant(&server, &tenant).await;
-            failures.push(if matches!(stored, Ok(None)) {
-                let failure = Failure::violated(seen)
-                    .titled(&title)
-                    .titled(&format!("{title}, and Redis does not have its key"));
-                world.stage.blame_persistence(failure)?
-            } else {
-                let detail = if stored.is_ok() { ", although Redis has its key" } else { "" };
-                let failure =
-                    server.violation(seen).titled(&title).titled(&format!("{title}{detail}"));
-                failure.fixed_by("In the server's code, load each tenant from Redis at the start.")
-            });
-            continue;
+    for server in running_servers(world, &server).await? {
+        match works_as_before(world, &server, &tenant).await? {
+            Ok(()) => {
+                let tool = server.invocation(Purpose::Call)?.tool;
+                world.stage.note(format!("{server} answers {tool} for {tenant:?} as before"));
+            }
+            Err(reason) => {
+                failures.push(lost_tenant_failure(world, &server, &tenant, &reason).await?);
+            }
         }
-        world.stage.note(format!(
-            "{server} answers {} for {tenant:?} as before",
-            server.invocation(Purpose::Call)?.tool
-        ));
     }
     Failure::all(failures)
+}
+
+/// Returns the failure for a tenant that no longer works. The volume is to blame only if Redis has
+/// lost the key.
+async fn lost_tenant_failure(
+    world: &mut World,
+    server: &Server,
+    tenant: &str,
+    reason: &str,
+) -> Step<Failure> {
+    // `titled` ignores an unsuitable title, so a short one is set first as the fallback.
+    let title = format!("{server} does not know {tenant:?} any more");
+    let message = format!("{title}: {reason}");
+
+    let stored = world.stored_tenant(server, tenant).await;
+    if matches!(stored, Ok(None)) {
+        let failure = Failure::violated(message)
+            .titled(&title)
+            .titled(&format!("{title}, and Redis does not have its key"));
+        return world.stage.blame_persistence(failure);
+    }
+
+    let detail = if stored.is_ok() { ", although Redis has its key" } else { "" };
+    let failure = server.violation(message).titled(&title).titled(&format!("{title}{detail}"));
+    Ok(failure.fixed_by("In the server's code, load each tenant from Redis at the start."))
 }
 
 /// Calls the server's tool for this tenant. The answer must show this text, or the table or bucket
@@ -131,7 +151,7 @@ async fn the_server_answers_with_the_text(
     tenant: String,
     text: String,
 ) -> Step {
-    let servers = server::running_servers(world, &server).await?;
+    let servers = running_servers(world, &server).await?;
     let mut failures = Vec::new();
     for server in &servers {
         let called = call_for(world, server, &tenant).await?;
@@ -139,13 +159,7 @@ async fn the_server_answers_with_the_text(
             if contains(answer, &marker(server.kind, &text)) {
                 continue;
             }
-            if !world
-                .state
-                .get::<Register>()
-                .backends
-                .keys()
-                .any(|(_, other)| contains(answer, other))
-            {
+            if !shows_any_backend(world, answer) {
                 let call = server.invocation(Purpose::Call)?;
                 let problem = format!(
                     "does not show the tenant's table, bucket or text in its answer to {}",
@@ -154,24 +168,32 @@ async fn the_server_answers_with_the_text(
                 return Err(server.needs_config(&problem, call.lines(Purpose::Call)));
             }
         }
+
+        // The server is not to blame if the tenant is in a variable whose name was only a guess.
         if world.state.get::<Register>().in_guessed_variable.contains(&server.tenant_key(&tenant)) {
             return Err(unknown_environment(&servers)?);
         }
-        let instead = if matches!(called, Called::Done(_)) {
-            "uses other settings for"
-        } else {
-            "does not serve"
-        };
-        failures.push(
-            server
-                .violation(format!(
-                    "{server} does not use the settings {text:?} for {tenant:?}: {called}"
-                ))
-                .titled(&format!("{server} does not use the expected settings for {tenant:?}"))
-                .titled(&format!("{server} {instead} {tenant:?}, expected the settings {text:?}")),
-        );
+        failures.push(wrong_settings_failure(server, &tenant, &text, &called));
     }
     Failure::all(failures)
+}
+
+/// Whether the answer has the marker of any backend of the scenario.
+fn shows_any_backend(world: &World, answer: &Value) -> bool {
+    let backends = &world.state.get::<Register>().backends;
+    backends.keys().any(|backend| contains(answer, &backend.marker))
+}
+
+/// Returns the failure for a call whose answer lacks the expected text.
+fn wrong_settings_failure(server: &Server, tenant: &str, text: &str, called: &Called) -> Failure {
+    let instead = match called {
+        Called::Done(_) => "uses other settings for",
+        _ => "does not serve",
+    };
+    server
+        .violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {called}"))
+        .titled(&format!("{server} does not use the expected settings for {tenant:?}"))
+        .titled(&format!("{server} {instead} {tenant:?}, expected the settings {text:?}"))
 }
 
 /// Calls the server's tool for this tenant. The server must answer with an error. Unsafe fix: Let
@@ -184,39 +206,49 @@ pub(super) async fn the_server_knows_no_tenant(
     tenant: String,
 ) -> Step {
     let mut failures = Vec::new();
-    for server in server::running_servers(world, &server).await? {
+    for server in running_servers(world, &server).await? {
         let called = call_for(world, &server, &tenant).await?;
         record_tenant(world, &server, &tenant, matches!(called, Called::Done(_)));
+
         match called {
             Called::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
             Called::Done(answer) => {
-                let seen = format!("{server} still works for {tenant:?}: {answer}");
-                failures.push(still_works(world, &server, &tenant, seen).await);
+                failures.push(still_works_failure(world, &server, &tenant, &answer).await);
             }
-            other => failures.push(
-                server
+            other => {
+                let failure = server
                     .violation(format!("{server} gives no error for {tenant:?}: {other}"))
-                    .titled(&format!("{server} gives no error for the unknown tenant {tenant:?}")),
-            ),
+                    .titled(&format!("{server} gives no error for the unknown tenant {tenant:?}"));
+                failures.push(failure);
+            }
         }
     }
     Failure::all(failures)
 }
 
-/// The failure for a tenant that should be unknown. The volume is to blame only if Redis has kept
-/// the key.
-async fn still_works(world: &mut World, server: &Server, tenant: &str, seen: String) -> Failure {
+/// Returns the failure for a tenant that works but should be unknown. The volume is to blame only
+/// if Redis has kept the key.
+async fn still_works_failure(
+    world: &mut World,
+    server: &Server,
+    tenant: &str,
+    answer: &Value,
+) -> Failure {
     let title = format!("{server} still works for {tenant:?}");
+    let message = format!("{server} still works for {tenant:?}: {answer}");
+
     let stored = world.stored_tenant(server, tenant).await;
     if matches!(stored, Ok(None)) {
         return server
-            .violation(seen)
+            .violation(message)
             .titled(&title)
             .titled(&format!("{title}, although Redis does not have that tenant"));
     }
 
-    let mut failure = Failure::violated(seen).titled(&title);
-    if let Some(storage) = world.lasting_storage().filter(|_| stored.is_ok()) {
+    let mut failure = Failure::violated(message).titled(&title);
+    if let Some(storage) = world.lasting_storage()
+        && stored.is_ok()
+    {
         failure = failure.titled(&format!("the tenant {tenant:?} is not lost: {storage}"));
     }
     failure.standing_at(world.stage.place_of_data())
@@ -226,26 +258,38 @@ async fn still_works(world: &mut World, server: &Server, tenant: &str, seen: Str
 /// Fix: In the server's code, log a warning when Redis cannot be reached.
 #[then(expr = "the {string} server has logged a warning")]
 async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> Step {
-    for server in server::running_servers(world, &server).await? {
-        let (target, container) =
-            (world.stage.target().await?, world.stage.server_container(&server).await?);
-        let before =
+    for server in running_servers(world, &server).await? {
+        let target = world.stage.target().await?;
+        let container = world.stage.server_container(&server).await?;
+        let offset =
             world.state.get::<Register>().log_lengths.get(&container).copied().unwrap_or(0);
-        let wait = Until::within(LOG_DELAY).every(Duration::from_millis(250));
-        let line =
-            wait.met::<_, Failure, _>(format!("a warning in the log of {server}"), || async {
-                let log = target.logs(&container, false).await?;
-                let log = String::from_utf8_lossy(log.get(before..).unwrap_or(&log));
-                let warning = log.lines().find(|line| is_outage_warning(line));
-                Ok(warning.map_or_else(
-                    || Look::NotYet(format!("{} other lines", log.lines().count())),
-                    |line| Look::Ready(line.to_owned()),
-                ))
-            });
-        let line = line.await.map_err(|late| late.standing_at([server.place.clone()]))?;
+
+        let poll = || poll_for_warning(target.as_ref(), &container, offset);
+        let line = Until::within(LOG_TIMEOUT)
+            .every(LOG_POLL_INTERVAL)
+            .met(format!("a warning in the log of {server}"), poll)
+            .await
+            .map_err(|failure| failure.standing_at([server.place.clone()]))?;
         world.stage.note(format!("{server} logs: {line}"));
     }
     Ok(())
+}
+
+/// Looks for a warning about the outage in the container's log, after the first `offset` bytes.
+/// Searches the whole log if it is shorter than that.
+async fn poll_for_warning(
+    target: &dyn Target,
+    container: &ContainerRef,
+    offset: usize,
+) -> Step<Look<String>> {
+    let whole_log = target.logs(container, false).await?;
+    let log = String::from_utf8_lossy(whole_log.get(offset..).unwrap_or(&whole_log));
+
+    let warning = log.lines().find(|line| is_outage_warning(line));
+    match warning {
+        Some(line) => Ok(Look::Ready(line.to_owned())),
+        None => Ok(Look::NotYet(format!("{} other lines", log.lines().count()))),
+    }
 }
 
 /// Posts the text below the step to the server, without the headers that MCP clients send.
@@ -256,9 +300,11 @@ async fn the_server_gets_this_request(
     server: String,
 ) -> Step {
     let body = step.docstring.clone().ok_or_else(|| Failure::broken("the step needs a request"))?;
-    let [server] = &server::running_servers(world, &server).await?[..] else {
+    let servers = running_servers(world, &server).await?;
+    let [server] = servers.as_slice() else {
         return Err(Failure::broken("the step needs the name of one server"));
     };
+
     let request = HttpRequest {
         method: "POST".into(),
         url: server.endpoint.url.clone(),
@@ -271,6 +317,7 @@ async fn the_server_gets_this_request(
             .violation(format!("{server} does not answer: {reason}"))
             .titled(&format!("{server} does not answer"))
     })?;
+
     world.stage.note(format!("{server} answers: {}", String::from_utf8_lossy(&answer.body)));
     world.state.get_mut::<Register>().status = Some(answer.status);
     Ok(())

@@ -1,7 +1,10 @@
-//! Changes the environment variables by which servers find Redis.
+//! Steps about the environment variables by which servers find Redis.
+//!
+//! For a Service named `redis`, Kubernetes sets `REDIS_PORT=tcp://…` in each pod of the namespace
+//! (a "service link"). A server that expects a number there may crash.
 
 use crate::{
-    manifest::{ObjectKey, Place, Workload, json::list},
+    manifest::{Container, ManifestSet, ObjectKey, Place, Workload, json::list},
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
@@ -13,40 +16,58 @@ use cucumber::{given, then};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
+/// Returns the containers of a pod spec, without its init containers.
 pub(super) fn containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     spec["containers"].as_array_mut().into_iter().flatten()
 }
 
+/// The finding that a server gets its `REDIS_PORT` from a service link.
+pub(super) struct InjectedPort {
+    pub(super) message: String,
+    /// The server's `REDIS_HOST`, or else its pod spec.
+    place: Place,
+}
+
 impl Stage {
-    /// The problem of a server that leaves `REDIS_PORT` to its default, if Kubernetes sets that
+    /// Returns a finding if the server leaves `REDIS_PORT` to its default, and Kubernetes sets that
     /// variable for a Service named `redis`.
-    pub(super) fn injected_port(&self, server: &ObjectKey) -> Step<Option<(String, Place)>> {
+    pub(super) fn injected_port(&self, server: &ObjectKey) -> Step<Option<InjectedPort>> {
         let set = self.set()?;
         let Some(workload) = set.get(server).and_then(Workload::of) else { return Ok(None) };
-        let service = set.get(&ObjectKey {
-            kind: "Service".into(),
-            namespace: server.namespace.clone(),
-            name: "redis".into(),
-        });
-        let has_address =
-            service.is_some_and(|service| service.str_at("/spec/clusterIP") != Some("None"));
-        let has_links = workload.object.at(&format!("{}/enableServiceLinks", workload.pod_spec()))
-            != Some(&json!(false));
-        let mut variables = workload.containers().flat_map(|container| set.environment(&container));
-        if !has_address
-            || !has_links
-            || variables
-                .any(|variable| ["REDIS_PORT", "REDIS_URL"].contains(&variable.name.as_str()))
-        {
+        if !gets_redis_link(&set, &workload, &server.namespace) || sets_own_port(&set, &workload) {
             return Ok(None);
         }
-        let text = format!(
+
+        let message = format!(
             "Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or \
              enableServiceLinks: false"
         );
-        let host = variable(&set, &workload, "REDIS_HOST").map(|(_, place)| place);
-        Ok(Some((text, host.unwrap_or_else(|| workload.object.place_of(&workload.pod_spec())))))
+        let place = match variable(&set, &workload, "REDIS_HOST") {
+            Some((_, place)) => place,
+            None => workload.object.place_of(&workload.pod_spec()),
+        };
+        Ok(Some(InjectedPort { message, place }))
     }
+}
+
+/// Whether Kubernetes gives the workload's pods the variables of a Service named `redis`.
+fn gets_redis_link(set: &ManifestSet, workload: &Workload<'_>, namespace: &str) -> bool {
+    let key =
+        ObjectKey { kind: "Service".into(), namespace: namespace.to_owned(), name: "redis".into() };
+    let Some(service) = set.get(&key) else { return false };
+
+    let is_headless = service.str_at("/spec/clusterIP") == Some("None");
+    let pointer = format!("{}/enableServiceLinks", workload.pod_spec());
+    let links_are_off = workload.object.at(&pointer) == Some(&json!(false));
+    !is_headless && !links_are_off
+}
+
+/// Whether any container of the workload has `REDIS_PORT` or `REDIS_URL`.
+fn sets_own_port(set: &ManifestSet, workload: &Workload<'_>) -> bool {
+    workload
+        .containers()
+        .flat_map(|container| set.environment(&container))
+        .any(|variable| matches!(variable.name.as_str(), "REDIS_PORT" | "REDIS_URL"))
 }
 
 /// Kubernetes sets it to `tcp://…` for a Service named `redis`. A server that gets it and crashes
@@ -56,83 +77,118 @@ impl Stage {
 async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
     let mut failures = Vec::new();
     for server in world.stage.databases()?.iter().filter(|server| server.database.is_some()) {
-        let Some((text, place)) = world.stage.injected_port(&server.workload.key())? else {
+        let key = server.workload.key();
+        let Some(InjectedPort { message, place }) = world.stage.injected_port(&key)? else {
             continue;
         };
-        let name = SERVERS
-            .iter()
-            .find(|(_, port, _)| server.ports.contains(port))
-            .map_or(server.workload.name(), |(name, ..)| name);
+        let name = match SERVERS.iter().find(|(_, port, _)| server.ports.contains(port)) {
+            Some((documented_name, ..)) => *documented_name,
+            None => server.workload.name(),
+        };
+
         if world.stage.crashes(name).await? {
-            failures.push(
-                Failure::violated_at(place, format!("the server crashes: {text}")).titled(
-                    &format!("the {name} server crashes on the REDIS_PORT that Kubernetes sets"),
-                ),
-            );
-            continue;
+            let title = format!("the {name} server crashes on the REDIS_PORT that Kubernetes sets");
+            let failure = Failure::violated_at(place, format!("the server crashes: {message}"));
+            failures.push(failure.titled(&title));
+        } else {
+            let title =
+                format!("Kubernetes gives the {name} server a REDIS_PORT that is no number");
+            world.warn(Failure::violated_at(place, message).titled(&title))?;
         }
-        world.warn(Failure::violated_at(place, text).titled(&format!(
-            "Kubernetes gives the {name} server a REDIS_PORT that is no number"
-        )))?;
     }
     Failure::all(failures)
 }
 
-/// Applies the manifests after removing variables from each server and changing its pod spec.
-async fn run_with(world: &mut World, removed: &[&str], change: impl Fn(&mut Value)) -> Step {
+/// Applies the manifests after removing variables from each server and changing its pod spec. Then
+/// waits until Redis is ready.
+async fn apply_with_changes(
+    world: &mut World,
+    removed: &[&str],
+    change_pod_spec: impl Fn(&mut Value),
+) -> Step {
     let original = world.stage.set()?;
     let mut set = original.as_ref().clone();
     for server in world.stage.databases()? {
         let Some(workload) = Workload::of(&server.workload) else { continue };
-        let Some(object) =
-            set.objects.iter_mut().find(|object| object.key() == server.workload.key())
-        else {
+        let key = server.workload.key();
+        let Some(object) = set.objects.iter_mut().find(|object| object.key() == key) else {
             continue;
         };
-        for container in
-            workload.containers().filter(|container| !container.init && !removed.is_empty())
-        {
-            // Redis may use the same ConfigMap or Secret, so `envFrom` becomes references to single
-            // keys.
-            let own = list(container.json, "/env");
-            let imported = original
-                .environment(&container)
-                .into_iter()
-                .filter(|variable| own.iter().all(|own| own["name"] != variable.name));
-            let imported = imported.filter_map(|variable| {
-                let (source, key) = variable.source?;
-                let reference = if source.kind == "Secret" { "secretKeyRef" } else { "configMapKeyRef" };
-                Some(json!({ "name": variable.name, "valueFrom": { reference: { "name": source.name, "key": key } } }))
-            });
-            let kept = imported
-                .chain(own.iter().cloned())
-                .filter(|variable| !removed.iter().any(|name| variable["name"] == *name));
-            if let Some(changed) = object.json.pointer_mut(&container.pointer) {
-                (changed["env"], changed["envFrom"]) = (kept.collect(), json!([]));
+
+        if !removed.is_empty() {
+            for container in workload.containers().filter(|container| !container.init) {
+                if let Some(changed) = object.json.pointer_mut(&container.pointer) {
+                    changed["env"] = env_without(&original, &container, removed);
+                    changed["envFrom"] = json!([]);
+                }
             }
         }
-        object.json.pointer_mut("/spec/template/spec").into_iter().for_each(&change);
+        if let Some(pod_spec) = object.json.pointer_mut("/spec/template/spec") {
+            change_pod_spec(pod_spec);
+        }
     }
+
     world.stage.keep_set(Arc::new(set.clone()));
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await
 }
 
-/// Removes each variable whose default fits this Redis.
-async fn run_with_defaults(world: &mut World, service_links: bool) -> Step {
+/// Returns an `env` list that replaces the container's `env` and `envFrom`, without the removed
+/// variables.
+///
+/// Redis may use the same ConfigMap or Secret, so these stay unchanged. Instead, `envFrom` becomes
+/// references to single keys.
+fn env_without(set: &ManifestSet, container: &Container<'_>, removed: &[&str]) -> Value {
+    let own_entries = list(container.json, "/env");
+
+    let mut entries = Vec::new();
+    for variable in set.environment(container) {
+        let is_own = own_entries.iter().any(|entry| entry["name"] == variable.name);
+        if !is_own && let Some((source, key)) = &variable.source {
+            let reference =
+                if source.kind == "Secret" { "secretKeyRef" } else { "configMapKeyRef" };
+            entries.push(json!({
+                "name": variable.name,
+                "valueFrom": { reference: { "name": source.name, "key": key } },
+            }));
+        }
+    }
+    entries.extend_from_slice(own_entries);
+
+    for name in removed {
+        entries.retain(|entry| entry["name"] != *name);
+    }
+    Value::Array(entries)
+}
+
+/// Whether Kubernetes gives a pod variables for each Service: its `enableServiceLinks`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServiceLinkMode {
+    Enabled,
+    Disabled,
+}
+
+/// Applies the manifests without each variable of the servers whose default fits this Redis.
+async fn apply_with_defaults(world: &mut World, service_links: ServiceLinkMode) -> Step {
     world.stage.take_set(".").await?;
     let redis = world.stage.redis()?.role;
     let service = redis.server.services.iter().find(|service| service.key.name == "redis");
-    let fits = [
-        ("REDIS_HOST", service.is_some()),
-        ("REDIS_PORT", service.is_some_and(|service| service.port == 6379)),
-        ("REDIS_DB", true),
-        ("REDIS_PASSWORD", redis.password.is_none()),
-    ];
-    let removed: Vec<&str> =
-        fits.into_iter().filter(|(_, fits)| *fits).map(|(name, _)| name).collect();
+
+    let mut removed = Vec::new();
+    if let Some(service) = service {
+        removed.push("REDIS_HOST");
+        if service.port == 6379 {
+            removed.push("REDIS_PORT");
+        }
+    }
+    removed.push("REDIS_DB");
+    if redis.password.is_none() {
+        removed.push("REDIS_PASSWORD");
+    }
     world.stage.note(format!("the servers run without {}", removed.join(", ")));
-    run_with(world, &removed, |spec| spec["enableServiceLinks"] = json!(service_links)).await
+
+    let has_links = service_links == ServiceLinkMode::Enabled;
+    apply_with_changes(world, &removed, |spec| spec["enableServiceLinks"] = json!(has_links)).await
 }
 
 declare!(servers_have_no_settings: StartsRedis);
@@ -140,7 +196,7 @@ declare!(servers_have_no_settings: StartsRedis);
 /// as the defaults fit this Redis.
 #[given("Redis runs and the servers have no Redis settings")]
 async fn servers_have_no_settings(world: &mut World) -> Step {
-    run_with_defaults(world, false).await
+    apply_with_defaults(world, ServiceLinkMode::Disabled).await
 }
 
 declare!(servers_have_the_variables_of_kubernetes: StartsRedis);
@@ -148,7 +204,7 @@ declare!(servers_have_the_variables_of_kubernetes: StartsRedis);
 /// Service are left.
 #[given("Redis runs and the servers have only the variables that Kubernetes sets")]
 async fn servers_have_the_variables_of_kubernetes(world: &mut World) -> Step {
-    run_with_defaults(world, true).await
+    apply_with_defaults(world, ServiceLinkMode::Enabled).await
 }
 
 declare!(servers_use_the_database: StartsRedis);
@@ -157,8 +213,12 @@ declare!(servers_use_the_database: StartsRedis);
 async fn servers_use_the_database(world: &mut World, number: u64) -> Step {
     world.stage.take_set(".").await?;
     let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
-    run_with(world, &[], |spec| {
-        containers(spec).for_each(|container| put(&mut container["env"], variable.clone()));
-    })
-    .await
+    apply_with_changes(world, &[], |spec| set_in_all_containers(spec, &variable)).await
+}
+
+/// Adds or replaces an `env` entry in each container of a pod spec.
+fn set_in_all_containers(spec: &mut Value, variable: &Value) {
+    for container in containers(spec) {
+        put(&mut container["env"], variable.clone());
+    }
 }

@@ -1,5 +1,7 @@
-//! Steps about the tenants of any MCP server. They judge by what can be observed: keys in Redis,
-//! and calls that work.
+//! Steps about the tenants of any MCP server.
+//!
+//! They judge only by what can be observed: keys in Redis, and tool calls that work. This file
+//! holds the state that the steps of one scenario share.
 
 mod answer;
 mod backend;
@@ -17,26 +19,39 @@ use server::Server;
 pub(super) use server::missing_server;
 use std::collections::BTreeMap;
 
-/// A server's name and a tenant's id.
-type TenantKey = (String, String);
+/// Identifies a tenant. Different servers may have tenants with the same id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TenantKey {
+    server: String,
+    tenant: String,
+}
 
-/// What earlier steps have started and registered.
+/// Identifies a backend. The tenants of a server share one if they have the same marker.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct BackendKey {
+    server: String,
+    /// The table, bucket or text by which the backend is recognised in a tool's answer.
+    marker: String,
+}
+
+/// The servers and tenants that earlier steps of the scenario have started and registered.
 #[derive(Debug, Default)]
 pub(super) struct Register {
     /// The running servers, by name.
     servers: BTreeMap<String, Server>,
     tenants: BTreeMap<TenantKey, Tenant>,
-    /// The address of each running backend, by the server's name and the backend's text.
-    backends: BTreeMap<(String, String), String>,
+    /// The address of each running backend.
+    backends: BTreeMap<BackendKey, String>,
     /// The table or bucket that a step chose for a tenant.
     texts: BTreeMap<TenantKey, String>,
-    /// The tenants that one step made by the number.
+    /// The tenants that a step created in bulk, with numbered ids.
     numbered: Vec<TenantKey>,
-    /// The tenants that were put into a variable that their server may not read.
+    /// The tenants that were put into an environment variable whose name is only a guess. Their
+    /// server might not read it.
     in_guessed_variable: Vec<TenantKey>,
-    /// Each server's answer to the last registration.
+    /// The registrations of the latest step that registered tenants.
     last: Vec<Attempt>,
-    /// The length of each server's log when Redis was stopped.
+    /// The length of each server's log when Redis was stopped, in bytes.
     log_lengths: BTreeMap<ContainerRef, usize>,
     /// The status of the last plain HTTP request.
     status: Option<u16>,
@@ -47,6 +62,7 @@ pub(super) struct Register {
 /// A tenant that a server accepted.
 #[derive(Clone, Debug)]
 struct Tenant {
+    /// The arguments that it was registered with.
     arguments: Value,
     /// The answer to its registration.
     confirmation: Value,
@@ -54,7 +70,7 @@ struct Tenant {
     expected: answer::Expected,
 }
 
-/// A registration that may have been refused.
+/// A registration and the server's answer, which may be a refusal.
 #[derive(Clone, Debug)]
 struct Attempt {
     server: Server,

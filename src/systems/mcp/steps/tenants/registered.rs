@@ -1,10 +1,11 @@
-//! Registers tenants, and checks what the server answers to that.
+//! Steps that register tenants at MCP servers, and check the servers' answers.
 
 use super::{
     Attempt, Register, Server, Tenant,
     answer::{Expected, contains, interpret, warns},
-    backend::Values,
-    calls::the_server_knows_no_tenant,
+    backend::{Values, tenant_values},
+    calls::{call_for, invoke, the_server_knows_no_tenant},
+    server::running_servers,
     tools::{Invocation, Purpose},
 };
 use crate::{
@@ -12,19 +13,21 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{Failure, Step, World, phrase::rows},
     survival::traffic::Called,
-    systems::mcp::steps::tenants::{backend, calls, server},
 };
 use cucumber::{gherkin, given, then, when};
 use serde_json::Value;
 
 /// Characters with a meaning in JSON, shells, templates and patterns.
-const AWKWARD: &str =
+const SPECIAL_CHARACTERS: &str =
     "Grüße, 世界 \u{1f40d} \"quoted\" 'single' \\ {curly} %s $HOME `id` *?[a-z] \t\r\n end";
-const LARGE: usize = 64 * 1024;
+const LARGE_TEXT_BYTES: usize = 64 * 1024;
 /// No scenario registers this tenant.
-const UNKNOWN: &str = "unregistered";
+const UNKNOWN_TENANT: &str = "unregistered";
+/// How many characters of a long tenant name are shown in a message.
+const SHOWN_NAME_LENGTH: usize = 20;
 
 impl World {
+    /// Returns the record of a tenant that an earlier step registered.
     pub(super) fn registered_tenant(&self, server: &Server, tenant: &str) -> Step<Tenant> {
         let known = self.state.get::<Register>().tenants.get(&server.tenant_key(tenant)).cloned();
         known.ok_or_else(|| {
@@ -33,47 +36,66 @@ impl World {
     }
 }
 
+/// Returns the registrations of the latest step that registered tenants.
 fn last_attempts(world: &World) -> Step<Vec<Attempt>> {
-    Some(world.state.get::<Register>().last.clone())
-        .filter(|last| !last.is_empty())
-        .ok_or_else(|| Failure::broken("no earlier step registered a tenant"))
+    let attempts = &world.state.get::<Register>().last;
+    if attempts.is_empty() {
+        return Err(Failure::broken("no earlier step registered a tenant"));
+    }
+    Ok(attempts.clone())
 }
 
-/// Registers a tenant, which the server must accept and then work for.
+/// Registers a tenant. The server must accept it, and a call for it must then work.
 pub(super) async fn register_tenant(
     world: &mut World,
     server: &Server,
     tenant: &str,
     text: Option<&str>,
 ) -> Step {
-    let (first, call) = (server.invocation(Purpose::Register)?, server.invocation(Purpose::Call)?);
-    let values = backend::tenant_values(world, server, tenant, text).await?;
-    let answer = calls::invoke(world, server, &first, &values).await?;
-    let Err(problem) = confirm(world, server, &first, &values, answer).await? else {
+    let registration = server.invocation(Purpose::Register)?;
+    let call = server.invocation(Purpose::Call)?;
+    let values = tenant_values(world, server, tenant, text).await?;
+
+    let answer = invoke(world, server, &registration, &values).await?;
+    let Err(problem) = confirm(world, server, &registration, &values, answer).await? else {
         return Ok(());
     };
-    let is_guess = server.accepted.is_none() && !server.is_example;
-    if let Some(second) =
-        first.with_other_endpoint().filter(|_| is_guess && server.kind == ServerKind::Minio)
+
+    // Until the server has accepted a tenant, our arguments may be at fault.
+    let arguments_are_guessed = server.accepted.is_none() && !server.is_example;
+    if !arguments_are_guessed {
+        return Err(registration_failure(server, &problem));
+    }
+
+    if server.kind == ServerKind::Minio
+        && let Some(retry) = registration.with_other_endpoint()
     {
-        let answer = calls::invoke(world, server, &second, &values).await?;
-        if confirm(world, server, &second, &values, answer).await?.is_ok() {
+        let answer = invoke(world, server, &retry, &values).await?;
+        if confirm(world, server, &retry, &values, answer).await?.is_ok() {
             return Ok(());
         }
     }
-    // Until the server has accepted a tenant, the arguments may be at fault.
-    if is_guess && !problem.contains("Redis") {
-        let lines = [first.lines(Purpose::Register), call.lines(Purpose::Call)].concat();
-        return Err(server.needs_config(&values.generalize(&problem), lines));
+
+    // A problem with Redis is not caused by the arguments.
+    if problem.contains("Redis") {
+        return Err(registration_failure(server, &problem));
     }
-    Err(server
-        .violation(format!("{server} {problem}"))
-        .titled(&format!("{server} does not register a tenant as expected"))
-        .titled(&format!("{server} {problem}")))
+    let lines = [registration.lines(Purpose::Register), call.lines(Purpose::Call)].concat();
+    Err(server.needs_config(&values.generalize(&problem), lines))
 }
 
-/// Records a tenant that the server has accepted and works for. The inner error says what it did
-/// instead.
+/// Returns the violation for a registration that went wrong. `problem` continues "the … server".
+fn registration_failure(server: &Server, problem: &str) -> Failure {
+    // The first title is the fallback, in case the message is unsuitable as a title.
+    let message = format!("{server} {problem}");
+    server
+        .violation(message.clone())
+        .titled(&format!("{server} does not register a tenant as expected"))
+        .titled(&message)
+}
+
+/// Checks that the server has accepted a registration and that a call for the tenant works. Then
+/// records the tenant. The inner error says what the server did instead.
 async fn confirm(
     world: &mut World,
     server: &Server,
@@ -85,71 +107,82 @@ async fn confirm(
     let Called::Done(confirmation) = answer.clone() else {
         return Ok(Err(format!("does not register {tenant:?}: {answer}")));
     };
-    let expected = match calls::call_for(world, server, tenant).await? {
-        Called::Done(first) if contains(&first, &values.text) => {
+
+    let expected = match call_for(world, server, tenant).await? {
+        Called::Done(result) if contains(&result, &values.text) => {
             Expected::Text(values.text.clone())
         }
-        Called::Done(first) => expected_without_text(world, server, tenant, first).await?,
+        Called::Done(result) => expected_without_text(world, server, tenant, result).await?,
         other => {
             return Ok(Err(format!("has registered {tenant:?}, but a call for it fails: {other}")));
         }
     };
-    let register = world.state.get_mut::<Register>();
-    let arguments = values.fill(&invocation.arguments).into();
-    register
-        .tenants
-        .insert(server.tenant_key(tenant), Tenant { arguments, confirmation, expected });
-    register.servers.insert(
-        server.name.clone(),
-        Server { accepted: Some(invocation.clone()), ..server.clone() },
-    );
-    register.last.push(Attempt { server: server.clone(), tenant: tenant.clone(), answer });
+
+    let arguments = Value::Object(values.fill(&invocation.arguments));
+    let updated_server = Server { accepted: Some(invocation.clone()), ..server.clone() };
+    let state = world.state.get_mut::<Register>();
+    state.tenants.insert(server.tenant_key(tenant), Tenant { arguments, confirmation, expected });
+    state.servers.insert(server.name.clone(), updated_server);
+    state.last.push(Attempt { server: server.clone(), tenant: tenant.clone(), answer });
     Ok(Ok(()))
 }
 
-/// An answer that does not show the tenant's backend proves something only if an unknown tenant
-/// gets an error.
+/// Decides how to recognise a working call if the answer does not show the tenant's backend.
 async fn expected_without_text(
     world: &mut World,
     server: &Server,
     tenant: &str,
-    first: Value,
+    first_answer: Value,
 ) -> Step<Expected> {
-    if !matches!(calls::call_for(world, server, UNKNOWN).await?, Called::Refused(_)) {
+    // Such an answer proves something only if an unknown tenant gets an error.
+    let for_unknown = call_for(world, server, UNKNOWN_TENANT).await?;
+    if !matches!(for_unknown, Called::Refused(_)) {
         let call = server.invocation(Purpose::Call)?;
-        return Err(server.needs_config(
-            &format!("answers {} for an unknown tenant too", call.tool),
-            call.lines(Purpose::Call),
-        ));
+        let problem = format!("answers {} for an unknown tenant too", call.tool);
+        return Err(server.needs_config(&problem, call.lines(Purpose::Call)));
     }
+
     // A time or a process id may be the same in two calls, and differ after a restart.
-    let has_digits = first.to_string().contains(|letter: char| letter.is_ascii_digit());
-    let is_constant =
-        !has_digits && calls::call_for(world, server, tenant).await? == Called::Done(first.clone());
-    Ok(if is_constant { Expected::Answer(first) } else { Expected::Success })
+    let has_digits = first_answer.to_string().contains(|letter: char| letter.is_ascii_digit());
+    if has_digits {
+        return Ok(Expected::Success);
+    }
+
+    match call_for(world, server, tenant).await? {
+        Called::Done(second) if second == first_answer => Ok(Expected::Answer(first_answer)),
+        _ => Ok(Expected::Success),
+    }
 }
 
-async fn register_at(world: &mut World, name: &str, tenant: &str, text: Option<&str>) -> Step {
+/// Registers a tenant at each server that the name stands for.
+async fn register_at(
+    world: &mut World,
+    server_name: &str,
+    tenant: &str,
+    text: Option<&str>,
+) -> Step {
     world.state.get_mut::<Register>().last.clear();
-    for server in server::running_servers(world, name).await? {
+    for server in running_servers(world, server_name).await? {
         register_tenant(world, &server, tenant, text).await?;
     }
     Ok(())
 }
 
-/// Sends a registration and records the answer.
+/// Sends a registration that the server may refuse, and records the answer.
 async fn try_to_register(world: &mut World, server: &Server, values: &Values) -> Step<Called> {
     let invocation = server.invocation(Purpose::Register)?;
-    let answer = calls::invoke(world, server, &invocation, values).await?;
-    if let Called::Done(confirmation) = answer.clone() {
+    let answer = invoke(world, server, &invocation, values).await?;
+
+    let state = world.state.get_mut::<Register>();
+    if let Called::Done(confirmation) = &answer {
         let tenant = Tenant {
             arguments: values.fill(&invocation.arguments).into(),
-            confirmation,
+            confirmation: confirmation.clone(),
             expected: Expected::Text(values.text.clone()),
         };
-        world.state.get_mut::<Register>().tenants.insert(server.tenant_key(&values.tenant), tenant);
+        state.tenants.insert(server.tenant_key(&values.tenant), tenant);
     }
-    world.state.get_mut::<Register>().last.push(Attempt {
+    state.last.push(Attempt {
         server: server.clone(),
         tenant: values.tenant.clone(),
         answer: answer.clone(),
@@ -158,15 +191,15 @@ async fn try_to_register(world: &mut World, server: &Server, values: &Values) ->
 }
 
 /// Whether the server accepted a tenant with a warning that it does not give for others.
-fn has_warned(world: &World, Attempt { server, tenant, answer }: &Attempt) -> bool {
-    let usual = world
-        .state
-        .get::<Register>()
-        .tenants
+fn has_warned(world: &World, attempt: &Attempt) -> bool {
+    let Called::Done(answer) = &attempt.answer else { return false };
+
+    let tenants = &world.state.get::<Register>().tenants;
+    let other_tenant = tenants
         .iter()
-        .find(|((name, other), _)| *name == server.name && other != tenant);
-    let usual = usual.map_or(&Value::Null, |(_, other)| &other.confirmation);
-    matches!(answer, Called::Done(answer) if warns(answer, usual))
+        .find(|(key, _)| key.server == attempt.server.name && key.tenant != attempt.tenant);
+    let usual_answer = other_tenant.map_or(&Value::Null, |(_, other)| &other.confirmation);
+    warns(answer, usual_answer)
 }
 
 declare!(the_tenant_is_registered: StartsBackend);
@@ -200,8 +233,9 @@ async fn the_tenant_is_registered_with_much(
     tenant: String,
     server: String,
 ) -> Step {
-    let text = AWKWARD.repeat(LARGE.div_ceil(AWKWARD.len()));
-    register_at(world, &server, &tenant, Some(&text[..text.floor_char_boundary(LARGE)])).await
+    let text = SPECIAL_CHARACTERS.repeat(LARGE_TEXT_BYTES.div_ceil(SPECIAL_CHARACTERS.len()));
+    let end = text.floor_char_boundary(LARGE_TEXT_BYTES);
+    register_at(world, &server, &tenant, Some(&text[..end])).await
 }
 
 declare!(the_tenant_is_registered_at_once: StartsBackend);
@@ -216,37 +250,37 @@ async fn the_tenant_is_registered_at_once(
     third: String,
 ) -> Step {
     world.state.get_mut::<Register>().last.clear();
-    let mut requests = Vec::new();
+
+    let mut registrations = Vec::new();
     for name in [&first, &second, &third] {
-        for server in server::running_servers(world, name).await? {
-            requests.push((
-                server.invocation(Purpose::Register)?,
-                backend::tenant_values(world, &server, &tenant, None).await?,
-                server,
-            ));
+        for server in running_servers(world, name).await? {
+            let invocation = server.invocation(Purpose::Register)?;
+            let values = tenant_values(world, &server, &tenant, None).await?;
+            registrations.push(PreparedRegistration { server, invocation, values });
         }
     }
+
     let client = world.client().await?;
-    let calls = requests.iter().map(|(invocation, values, server)| {
-        client.call_tool_at(
-            &server.endpoint,
-            &invocation.tool,
-            values.fill(&invocation.arguments).into(),
-        )
-    });
-    for ((invocation, values, server), answer) in
-        requests.iter().zip(futures::future::try_join_all(calls).await?)
-    {
-        confirm(world, server, invocation, values, interpret(answer)).await?.map_err(
-            |problem| {
-                server
-                    .violation(format!("{server} {problem}"))
-                    .titled(&format!("{server} does not register a tenant as expected"))
-                    .titled(&format!("{server} {problem}"))
-            },
-        )?;
+    let mut calls = Vec::new();
+    for PreparedRegistration { server, invocation, values } in &registrations {
+        let arguments = Value::Object(values.fill(&invocation.arguments));
+        calls.push(client.call_tool_at(&server.endpoint, &invocation.tool, arguments));
+    }
+    let answers = futures::future::try_join_all(calls).await?;
+
+    for (registration, answer) in registrations.iter().zip(answers) {
+        let PreparedRegistration { server, invocation, values } = registration;
+        let outcome = confirm(world, server, invocation, values, interpret(answer)).await?;
+        outcome.map_err(|problem| registration_failure(server, &problem))?;
     }
     Ok(())
+}
+
+/// A registration that is ready to be sent: its server and its backend run.
+struct PreparedRegistration {
+    server: Server,
+    invocation: Invocation,
+    values: Values,
 }
 
 declare!(a_client_tries_to_register_these: StartsBackend);
@@ -259,36 +293,49 @@ async fn a_client_tries_to_register_these(
     server: String,
 ) -> Step {
     world.state.get_mut::<Register>().last.clear();
+
     let mut failures = Vec::new();
-    for server in server::running_servers(world, &server).await? {
+    for server in running_servers(world, &server).await? {
         for row in &rows(step)?[1..] {
             let [name, times] = &row[..] else {
                 return Err(Failure::broken("a row has a name and how often it is repeated"));
             };
-            let times =
+            let times: usize =
                 times.parse().map_err(|_| Failure::broken(format!("{times:?} is not a number")))?;
-            let values = backend::tenant_values(world, &server, &name.repeat(times), None).await?;
-            let before = world.keys(server.database, &server.key("*")).await?.len();
-            let answer = try_to_register(world, &server, &values).await?;
-            let problem = match answer {
-                Called::Done(_) => match calls::call_for(world, &server, &values.tenant).await? {
-                    Called::Done(_) => None,
-                    call => Some(format!("registers {name:?}, but a call for it fails: {call}")),
-                },
-                _ => (world.keys(server.database, &server.key("*")).await?.len() > before)
-                    .then(|| format!("refuses {name:?}, but stores a key for it")),
-            };
-            if let Some(problem) = problem {
-                failures.push(
-                    server
-                        .violation(format!("{server} {problem}"))
-                        .titled(&format!("{server} does not register a tenant as expected"))
-                        .titled(&format!("{server} {problem}")),
-                );
+
+            if let Some(problem) = try_unusual_name(world, &server, name, times).await? {
+                failures.push(registration_failure(&server, &problem));
             }
         }
     }
     Failure::all(failures)
+}
+
+/// Tries to register a tenant whose id is `name`, repeated. Returns a problem unless the tenant
+/// then works, or is refused without leaving a key behind.
+async fn try_unusual_name(
+    world: &mut World,
+    server: &Server,
+    name: &str,
+    times: usize,
+) -> Step<Option<String>> {
+    let values = tenant_values(world, server, &name.repeat(times), None).await?;
+    let pattern = server.key("*");
+    let keys_before = world.keys(server.database, &pattern).await?.len();
+
+    let answer = try_to_register(world, server, &values).await?;
+    if matches!(answer, Called::Done(_)) {
+        return match call_for(world, server, &values.tenant).await? {
+            Called::Done(_) => Ok(None),
+            call => Ok(Some(format!("registers {name:?}, but a call for it fails: {call}"))),
+        };
+    }
+
+    let keys_after = world.keys(server.database, &pattern).await?.len();
+    if keys_after > keys_before {
+        return Ok(Some(format!("refuses {name:?}, but stores a key for it")));
+    }
+    Ok(None)
 }
 
 /// For each registration of the earlier step: Redis must hold this tenant, or the server must have
@@ -298,22 +345,24 @@ async fn a_client_tries_to_register_these(
 async fn each_is_kept_or_refused(world: &mut World) -> Step {
     let mut failures = Vec::new();
     for Attempt { server, tenant, answer } in last_attempts(world)? {
-        let name = format!("{:?}", tenant.chars().take(20).collect::<String>());
-        match (&answer, world.stored_tenant(&server, &tenant).await?) {
-            (Called::Done(_), Some(_)) => {
-                world.stage.note(format!("{server} accepts and stores {name}"));
+        let shortened: String = tenant.chars().take(SHOWN_NAME_LENGTH).collect();
+        let name = format!("{shortened:?}");
+        let is_accepted = matches!(answer, Called::Done(_));
+        let is_stored = world.stored_tenant(&server, &tenant).await?.is_some();
+
+        match (is_accepted, is_stored) {
+            (true, true) => world.stage.note(format!("{server} accepts and stores {name}")),
+            (false, false) => world.stage.note(format!("{server} does not store {name}: {answer}")),
+            (true, false) => {
+                let message = format!("{server} registers {name}, but its key is not in Redis");
+                failures.push(server.violation(message));
             }
-            (Called::Done(_), None) => failures.push(
-                server.violation(format!("{server} registers {name}, but its key is not in Redis")),
-            ),
-            (_, Some(_)) => failures.push(
-                server
-                    .violation(format!(
-                        "{server} stores {name} although its registration failed: {answer}"
-                    ))
-                    .titled(&format!("{server} stores a tenant although its registration failed")),
-            ),
-            (_, None) => world.stage.note(format!("{server} does not store {name}: {answer}")),
+            (false, true) => {
+                let message =
+                    format!("{server} stores {name} although its registration failed: {answer}");
+                let title = format!("{server} stores a tenant although its registration failed");
+                failures.push(server.violation(message).titled(&title));
+            }
         }
     }
     Failure::all(failures)
@@ -325,11 +374,11 @@ declare!(a_client_tries_to_register: StartsBackend);
 #[when(expr = "a client tries to register the tenant {string} at the {string} server")]
 async fn a_client_tries_to_register(world: &mut World, tenant: String, server: String) -> Step {
     world.state.get_mut::<Register>().last.clear();
-    for server in server::running_servers(world, &server).await? {
+    for server in running_servers(world, &server).await? {
         let has_backend =
             world.state.get::<Register>().texts.contains_key(&server.tenant_key(&tenant));
         let values = if has_backend {
-            backend::tenant_values(world, &server, &tenant, None).await?
+            tenant_values(world, &server, &tenant, None).await?
         } else {
             Values::unreachable(server.kind, &tenant)
         };
@@ -345,14 +394,16 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
     for Attempt { server, answer, .. } in last_attempts(world)? {
         match answer {
             Called::Refused(reason) => world.stage.note(format!("refused: {reason}")),
-            other => failures.push(
-                server
+            other => {
+                let failure = server
                     .violation(format!("{server} registers {tenant:?}: {other}"))
-                    .titled(&format!("{server} registers {tenant:?}, expected a refusal")),
-            ),
+                    .titled(&format!("{server} registers {tenant:?}, expected a refusal"));
+                failures.push(failure);
+            }
         }
     }
     Failure::all(failures)?;
+
     the_server_knows_no_tenant(world, server, tenant).await
 }
 
@@ -360,13 +411,17 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
 /// while Redis is unavailable.
 #[then("the server warns that the tenant is not stored yet")]
 async fn it_is_not_kept_yet(world: &mut World) -> Step {
-    let attempts = last_attempts(world)?;
-    let silent = attempts.iter().filter(|attempt| !has_warned(world, attempt));
-    Failure::all(silent.map(|Attempt { server, answer, .. }| {
-        server
-            .violation(format!("without Redis {server} answers a registration with {answer}"))
-            .titled(&format!("without Redis, {server} does not warn that a tenant is not stored"))
-    }))
+    let mut failures = Vec::new();
+    for attempt in last_attempts(world)? {
+        if !has_warned(world, &attempt) {
+            let Attempt { server, answer, .. } = attempt;
+            let message = format!("without Redis {server} answers a registration with {answer}");
+            let title =
+                format!("without Redis, {server} does not warn that a tenant is not stored");
+            failures.push(server.violation(message).titled(&title));
+        }
+    }
+    Failure::all(failures)
 }
 
 /// Redis must not hold the tenant of the last registration, and the server must have answered with
@@ -382,20 +437,14 @@ async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
                 "Redis has stored {tenant:?}; make it refuse writes in an earlier step"
             )));
         }
+
         if matches!(answer, Called::Done(_)) && !has_warned(world, &attempt) {
-            failures.push(
-                server
-                    .violation(format!(
-                        "{server} reports success although Redis has not stored {tenant:?}: \
-                         {answer}"
-                    ))
-                    .titled(&format!(
-                        "{server} reports success although Redis has not stored {tenant:?}"
-                    )),
-            );
-            continue;
+            let title =
+                format!("{server} reports success although Redis has not stored {tenant:?}");
+            failures.push(server.violation(format!("{title}: {answer}")).titled(&title));
+        } else {
+            world.stage.note(format!("{server} answers: {answer}"));
         }
-        world.stage.note(format!("{server} answers: {answer}"));
     }
     Failure::all(failures)
 }

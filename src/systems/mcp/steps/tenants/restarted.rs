@@ -1,15 +1,16 @@
-//! A server is restarted, or runs while Redis does not.
+//! Steps that restart an MCP server in various ways, or stop Redis while the server keeps running.
 
 use super::{
     Register, Server,
     answer::{as_text, scalars},
+    backend::tenant_values,
     environment::containers,
-    server::needs_config,
+    server::{needs_config, running_servers},
     tools::Purpose,
 };
 use crate::{
     base::wait::Look,
-    manifest::{Object, words},
+    manifest::{Object, ObjectKey, words},
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World, faults,
@@ -17,18 +18,28 @@ use crate::{
         survival::workers,
     },
     survival::{fault, fault::Deletion},
-    systems::mcp::steps::tenants::{backend, server},
     targets::{Kill, Target},
 };
 use cucumber::when;
 use serde_json::{Map, Value, json};
 
-/// Restarts each server with these additional variables, and waits until only its new pod runs.
-async fn roll_out_servers(world: &mut World, changes: Vec<(Server, Map<String, Value>)>) -> Step {
-    let (target, mut old) = (world.stage.target().await?, Vec::new());
-    for (server, variables) in changes {
-        let uid = world.stage.ready_pod(&server, None).await?["metadata"]["uid"].take();
+/// A server to restart, and the environment variables to add to it.
+struct ServerRollout {
+    server: Server,
+    variables: Map<String, Value>,
+}
+
+/// Starts all rollouts, and then waits until each server has only its new pod.
+async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step {
+    let target = world.stage.target().await?;
+
+    let mut replaced_pods = Vec::new();
+    for ServerRollout { server, variables } in rollouts {
+        let pod = world.stage.ready_pod(server, None).await?;
+        let uid = pod["metadata"]["uid"].clone();
         faults::a_fault_begins(world, &format!("{} is rolled out", server.workload.name));
+
+        // The old pod's uid in an annotation changes the pod template, which starts a rollout.
         if variables.is_empty() {
             let template =
                 json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
@@ -36,42 +47,49 @@ async fn roll_out_servers(world: &mut World, changes: Vec<(Server, Map<String, V
         } else {
             // Not a patch: only `apply` gives host names the namespaces that they have on a
             // cluster.
-            let mut workload = world.stage.with_one_replica(&server)?;
+            let mut workload = world.stage.with_one_replica(server)?;
             let template = &mut workload.json["spec"]["template"];
             template["metadata"]["annotations"]["redis-conformance/reconfigured"] = uid.clone();
-            for container in containers(&mut template["spec"])
-                .filter(|container| container["name"] == server.container)
-            {
-                variables.iter().for_each(|(name, value)| {
-                    put(&mut container["env"], json!({ "name": name, "value": as_text(value) }));
-                });
-            }
+            set_variables(&mut template["spec"], &server.container, variables);
             target.apply(&[workload]).await?;
         }
-        old.push((server, uid));
+        replaced_pods.push((server, uid));
     }
-    for (server, uid) in &old {
-        world.stage.ready_pod(server, Some(uid)).await?;
+
+    for (server, uid) in replaced_pods {
+        world.stage.ready_pod(server, Some(&uid)).await?;
     }
     Ok(())
+}
+
+/// Adds or replaces environment variables in one container of a pod spec.
+fn set_variables(pod_spec: &mut Value, container_name: &str, variables: &Map<String, Value>) {
+    for container in containers(pod_spec).filter(|container| container["name"] == container_name) {
+        for (name, value) in variables {
+            put(&mut container["env"], json!({ "name": name, "value": as_text(value) }));
+        }
+    }
 }
 
 declare!(the_server_is_rolled_out: InjectsFault);
 /// Restarts an MCP server as `kubectl rollout restart` does and waits until only new pods run.
 #[when(expr = "the {string} server is rolled out")]
 async fn the_server_is_rolled_out(world: &mut World, server: String) -> Step {
-    let servers = server::running_servers(world, &server).await?;
-    roll_out_servers(world, servers.into_iter().map(|server| (server, Map::new())).collect()).await
+    let servers = running_servers(world, &server).await?;
+    let rollouts: Vec<ServerRollout> =
+        servers.into_iter().map(|server| ServerRollout { server, variables: Map::new() }).collect();
+    roll_out_servers(world, &rollouts).await
 }
 
 declare!(the_server_is_deleted: InjectsFault);
 /// Deletes the pod of an MCP server as `kubectl delete pod` does. A new pod replaces it.
 #[when(expr = "the {string} server is deleted")]
 async fn the_server_is_deleted(world: &mut World, server: String) -> Step {
-    for server in server::running_servers(world, &server).await? {
+    for server in running_servers(world, &server).await? {
         let pod = world.stage.ready_pod(&server, None).await?;
         faults::a_fault_begins(world, &format!("the {} MCP server is deleted", server.name));
-        fault::delete_pod(world.stage.target().await?.as_ref(), &pod, Deletion::InOrder).await?;
+        let target = world.stage.target().await?;
+        fault::delete_pod(target.as_ref(), &pod, Deletion::InOrder).await?;
     }
     Ok(())
 }
@@ -80,10 +98,11 @@ declare!(the_server_is_killed: InjectsFault);
 /// Sends SIGKILL to an MCP server. The container restarts in the same pod.
 #[when(expr = "the {string} server is killed")]
 async fn the_server_is_killed(world: &mut World, server: String) -> Step {
-    for server in server::running_servers(world, &server).await? {
+    for server in running_servers(world, &server).await? {
         let container = world.stage.server_container(&server).await?;
         faults::a_fault_begins(world, &format!("{container} is killed"));
-        fault::kill_container(world.stage.target().await?.as_ref(), &container, Kill::Kill).await?;
+        let target = world.stage.target().await?;
+        fault::kill_container(target.as_ref(), &container, Kill::Kill).await?;
     }
     Ok(())
 }
@@ -93,11 +112,14 @@ declare!(the_server_is_restarted: InjectsFault);
 /// same pod.
 #[when(expr = "the {string} server is restarted")]
 async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
-    for server in server::running_servers(world, &server).await? {
+    for server in running_servers(world, &server).await? {
         let container = world.stage.server_container(&server).await?;
         faults::a_fault_begins(world, &format!("{container} is restarted"));
+
         let target = world.stage.target().await?;
-        if world.stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose) {
+        let is_compose =
+            world.stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
+        if is_compose {
             fault::order_restart(target.as_ref(), &container).await?;
         }
         fault::terminate_container(target.as_ref(), &container, world.stage.grace()?).await?;
@@ -105,24 +127,36 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
     Ok(())
 }
 
-/// Asks for the variables that define a tenant, and suggests one for each argument of the
-/// registration.
+/// Returns the failure that skips the scenario until the config file says which environment
+/// variables define a tenant.
 pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
-    let variable = |name: &str| words(name).join("_").to_uppercase();
     let mut sections = Vec::new();
     for server in servers.iter().filter(|server| server.config.environment.is_empty()) {
-        let arguments = server.invocation(Purpose::Register)?.arguments.into();
-        let settings =
-            scalars("", &arguments).into_iter().filter(|(_, value)| **value != "{tenant}");
-        let lines = settings.map(|(name, value)| {
-            format!("  {}_TENANT_{{TENANT}}_{}: {value}", variable(&server.name), variable(name))
-        });
-        sections.push((server, std::iter::once("environment:".to_owned()).chain(lines).collect()));
+        sections.push((server, suggested_environment(server)?));
     }
     Ok(needs_config(
         "the documents do not say which environment variables define a tenant",
         &sections,
     ))
+}
+
+/// Returns lines for the config file that suggest a variable for each argument of the registration.
+fn suggested_environment(server: &Server) -> Step<Vec<String>> {
+    let arguments = Value::Object(server.invocation(Purpose::Register)?.arguments);
+    let prefix = upper_snake_case(&server.name);
+
+    let mut lines = vec!["environment:".to_owned()];
+    for (name, value) in scalars("", &arguments) {
+        // The tenant's id is part of each variable's name.
+        if *value != "{tenant}" {
+            lines.push(format!("  {prefix}_TENANT_{{TENANT}}_{}: {value}", upper_snake_case(name)));
+        }
+    }
+    Ok(lines)
+}
+
+fn upper_snake_case(name: &str) -> String {
+    words(name).join("_").to_uppercase()
 }
 
 declare!(the_server_has_a_tenant_in_its_environment: InjectsFault, StartsBackend);
@@ -136,7 +170,9 @@ async fn the_server_has_a_tenant_in_its_environment(
     tenant: String,
     text: String,
 ) -> Step {
-    let (servers, mut changes) = (server::running_servers(world, &server).await?, Vec::new());
+    let servers = running_servers(world, &server).await?;
+
+    let mut rollouts = Vec::new();
     for server in &servers {
         let mut templates = server.config.environment.clone();
         if templates.is_empty() {
@@ -144,29 +180,26 @@ async fn the_server_has_a_tenant_in_its_environment(
             if !server.tools.iter().any(|tool| tool.name == "list_tenants") {
                 return Err(unknown_environment(&servers)?);
             }
-            templates = Map::from_iter([(
-                "TENANTS".to_owned(),
-                json!([server.invocation(Purpose::Register)?.arguments]),
-            )]);
-            world
-                .state
-                .get_mut::<Register>()
-                .in_guessed_variable
-                .extend((!server.is_example).then(|| server.tenant_key(&tenant)));
+            let arguments = server.invocation(Purpose::Register)?.arguments;
+            templates.insert("TENANTS".to_owned(), json!([arguments]));
+            if !server.is_example {
+                let key = server.tenant_key(&tenant);
+                world.state.get_mut::<Register>().in_guessed_variable.push(key);
+            }
         }
-        let variables =
-            backend::tenant_values(world, server, &tenant, Some(&text)).await?.fill(&templates);
-        changes.push((server.clone(), variables));
+
+        let values = tenant_values(world, server, &tenant, Some(&text)).await?;
+        rollouts.push(ServerRollout { server: server.clone(), variables: values.fill(&templates) });
     }
-    match roll_out_servers(world, changes).await {
-        Err(failure)
-            if failure.is_violation()
-                && !world.state.get::<Register>().in_guessed_variable.is_empty() =>
-        {
-            Err(unknown_environment(&servers)?)
-        }
-        result => result,
+
+    let result = roll_out_servers(world, &rollouts).await;
+
+    // A server is not to blame if it fails to start with a variable that was only a guess.
+    let has_guessed = !world.state.get::<Register>().in_guessed_variable.is_empty();
+    if has_guessed && result.as_ref().is_err_and(Failure::is_violation) {
+        return Err(unknown_environment(&servers)?);
     }
+    result
 }
 
 declare!(redis_is_scaled_to_zero: InjectsFault);
@@ -174,42 +207,46 @@ declare!(redis_is_scaled_to_zero: InjectsFault);
 #[when("Redis is scaled to zero")]
 async fn redis_is_scaled_to_zero(world: &mut World) -> Step {
     Box::pin(workers::watch_listeners(world)).await?;
-    let (target, redis) = (world.stage.target().await?, world.stage.redis()?);
-    for server in world.state.get::<Register>().servers.clone().values() {
+    let target = world.stage.target().await?;
+    let redis = world.stage.redis()?;
+    record_log_lengths(world, target.as_ref()).await?;
+
+    faults::a_fault_begins(world, "Redis is scaled to nothing");
+    target.patch(&redis.workload, &json!({ "spec": { "replicas": 0 } })).await?;
+
+    let timeout = world.stage.grace()? + world.stage.default_timeout();
+    let poll = async |target: &dyn Target| poll_for_no_pods(target, &redis.workload).await;
+    world.stage.watch(timeout, "no pod of Redis".into(), poll).await
+}
+
+/// Records how long each running server's log is, so that a later step reads only the new lines.
+async fn record_log_lengths(world: &mut World, target: &dyn Target) -> Step {
+    let servers = world.state.get::<Register>().servers.clone();
+    for server in servers.values() {
         let container = world.stage.server_container(server).await?;
         let length = target.logs(&container, false).await?.len();
         world.state.get_mut::<Register>().log_lengths.insert(container, length);
     }
-    faults::a_fault_begins(world, "Redis is scaled to nothing");
-    target.patch(&redis.workload, &json!({ "spec": { "replicas": 0 } })).await?;
-    let is_gone = async |target: &dyn Target| {
-        let pods = pods_of(target, &redis.workload).await?;
-        Ok(if pods.is_empty() {
-            Look::Ready(())
-        } else {
-            Look::NotYet(format!("{} pods", pods.len()))
-        })
-    };
-    world
-        .stage
-        .watch(
-            world.stage.grace()? + world.stage.default_timeout(),
-            "no pod of Redis".into(),
-            is_gone,
-        )
-        .await
+    Ok(())
+}
+
+async fn poll_for_no_pods(target: &dyn Target, workload: &ObjectKey) -> Step<Look<()>> {
+    let pods = pods_of(target, workload).await?;
+    if pods.is_empty() {
+        Ok(Look::Ready(()))
+    } else {
+        Ok(Look::NotYet(format!("{} pods", pods.len())))
+    }
 }
 
 declare!(redis_is_scaled_up_again: MayAddPods);
 /// Scales Redis back to one replica and waits until it is ready.
 #[when("Redis is scaled up again")]
 async fn redis_is_scaled_up_again(world: &mut World) -> Step {
-    world
-        .stage
-        .target()
-        .await?
-        .patch(&world.stage.redis()?.workload, &json!({ "spec": { "replicas": 1 } }))
-        .await?;
+    let target = world.stage.target().await?;
+    let redis = world.stage.redis()?;
+    target.patch(&redis.workload, &json!({ "spec": { "replicas": 1 } })).await?;
+
     faults::record_healing_of_redis(world, std::time::Instant::now());
     world.redis_becomes_ready(None).await?;
     faults::a_fault_is_healed(world, "Redis is scaled up again");

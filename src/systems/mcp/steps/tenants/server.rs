@@ -1,4 +1,7 @@
-//! Finds the documents' servers in the manifests, starts them, and waits until they speak MCP.
+//! Finds the MCP servers in the manifests, starts them, and waits until they speak MCP.
+//!
+//! Steps name a server as the design documents do: `postgres`, `minio` or `pdf-generator`.
+//! [`running_servers`] turns such a name into servers that are ready for calls.
 
 use super::{
     Register, TenantKey,
@@ -11,7 +14,7 @@ use crate::{
         FILE,
         mcp::{ServerConfig, ServerKind},
     },
-    manifest::{ManifestSet, Object, ObjectKey, Place, Workload, json::holds},
+    manifest::{Container, ManifestSet, Object, ObjectKey, Place, Workload, json::holds},
     scenario::steps::{
         Failure, Step, World,
         stage::{
@@ -20,34 +23,38 @@ use crate::{
             services::services,
         },
     },
-    survival::traffic::{Listed, McpEndpoint, Tool},
-    systems::mcp::workloads::{SERVERS, Server as Configured},
-    targets::{Capability, ContainerRef},
+    survival::traffic::{Client, Listed, McpEndpoint, Tool},
+    systems::mcp::workloads::{SERVERS, Server as ConfiguredServer},
+    targets::{Applied, Capability, ContainerRef},
 };
 use serde_json::{Value, json};
-use std::{fmt, time::Duration};
+use std::{fmt, slice, time::Duration};
 
 /// In a step, this name stands for each of the documents' servers that can run.
-const EACH: &str = "MCP";
+const EACH_SERVER: &str = "MCP";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A server that keeps its tenants in Redis.
+/// An MCP server that keeps its tenants in Redis.
 #[derive(Clone, Debug)]
 pub(super) struct Server {
-    /// As the documents call it.
+    /// Its name in the documents and in steps, such as `postgres`.
     pub(super) name: String,
     pub(super) kind: ServerKind,
     pub(super) workload: ObjectKey,
     pub(super) container: String,
     pub(super) database: u64,
-    /// The line of its image.
+    /// The line that sets its image.
     pub(super) place: Place,
+    /// The line that sets its database, or else the start of its workload.
     pub(super) place_of_database: Place,
-    /// Whether our example server runs in the place of its image.
+    /// Whether our example server runs instead of its image.
     pub(super) is_example: bool,
+    /// Its section of the config file.
     pub(super) config: ServerConfig,
     pub(super) endpoint: McpEndpoint,
+    /// Its answer to `tools/list`. Empty until it runs.
     pub(super) tools: Vec<Tool>,
-    /// The registration that it has accepted in this scenario.
+    /// The form of registration that it has accepted in this scenario, if any.
     pub(super) accepted: Option<Invocation>,
 }
 
@@ -58,20 +65,23 @@ impl fmt::Display for Server {
 }
 
 impl Server {
-    /// A violation by the server's program.
-    pub(super) fn violation(&self, seen: String) -> Failure {
-        Failure::violated(seen).standing_at([self.place.clone()])
+    /// Returns a violation that blames the server's program. It points at the server's image.
+    pub(super) fn violation(&self, message: String) -> Failure {
+        Failure::violated(message).standing_at([self.place.clone()])
     }
 
-    /// The tenant's key in Redis.
+    /// Returns the tenant's key in Redis.
     pub(super) fn key(&self, tenant: &str) -> String {
         format!("mcp:{}:tenant:{tenant}", self.name)
     }
 
+    /// Returns the key under which the scenario's state records the tenant.
     pub(super) fn tenant_key(&self, tenant: &str) -> TenantKey {
-        (self.name.clone(), tenant.to_owned())
+        TenantKey { server: self.name.clone(), tenant: tenant.to_owned() }
     }
 
+    /// Returns the tool and arguments to use for this purpose. Skips the scenario if they cannot be
+    /// discovered.
     pub(super) fn invocation(&self, purpose: Purpose) -> Step<Invocation> {
         let config = match (purpose, &self.accepted) {
             (Purpose::Register, Some(accepted)) => return Ok(accepted.clone()),
@@ -82,96 +92,91 @@ impl Server {
             .map_err(|Undiscovered { problem, lines }| self.needs_config(&problem, lines))
     }
 
+    /// Calls [`needs_config`] for this server alone. `problem` continues "the … server".
     pub(super) fn needs_config(&self, problem: &str, lines: Vec<String>) -> Failure {
         needs_config(&format!("{self} {problem}"), &[(self, lines)])
     }
 }
 
-/// The guarantee is not proven until the config file has these lines.
+/// Returns the failure that skips the scenario until the config file has these lines for each
+/// server.
 pub(super) fn needs_config(problem: &str, sections: &[(&Server, Vec<String>)]) -> Failure {
-    let section = |(server, lines): &(&Server, Vec<String>)| {
-        let name =
-            if server.kind == ServerKind::PdfGenerator { "pdf-generator" } else { &server.name };
-        format!("\n  {name}:\n    {}", lines.join("\n    "))
-    };
-    Failure::skipped(format!(
-        "{problem}. Adapt these lines and add them to {FILE}:\nmcp:{}",
-        sections.iter().map(section).collect::<String>()
-    ))
+    let yaml: String =
+        sections.iter().map(|(server, lines)| config_section(server, lines)).collect();
+    Failure::skipped(format!("{problem}. Adapt these lines and add them to {FILE}:\nmcp:{yaml}"))
 }
 
-/// No Service has the port that the documents give a server. That is a violation only if the server
-/// is in the manifests.
+/// Indents the lines below the server's key in the `mcp` section of the config file.
+fn config_section(server: &Server, lines: &[String]) -> String {
+    let name = if server.kind == ServerKind::PdfGenerator { "pdf-generator" } else { &server.name };
+    format!("\n  {name}:\n    {}", lines.join("\n    "))
+}
+
+/// Returns the failure for a documented port that no Service has. It is a violation only if the
+/// server's workload is in the manifests.
 pub(in crate::systems::mcp) fn missing_server(set: &ManifestSet, port: u64) -> Failure {
     let name = SERVERS
         .iter()
         .find(|(_, known, _)| *known == port)
         .map_or("calculator", |(name, ..)| *name);
-    match set.workloads().find(|workload| workload.object.name() == format!("mcp-{name}-server")) {
-        Some(server) => {
-            let place = server.object.place.clone();
-            Failure::violated_at(
-                place,
-                format!("no Service leads to {} on port {port}", server.object.key()),
-            )
+
+    let workload_name = format!("mcp-{name}-server");
+    match set.workloads().find(|workload| workload.object.name() == workload_name) {
+        Some(workload) => {
+            let message = format!("no Service leads to {} on port {port}", workload.object.key());
+            Failure::violated_at(workload.object.place.clone(), message)
         }
         None => Failure::absent(format!("no MCP server for {name} (port {port})")),
     }
 }
 
+/// The servers that a name in a step stands for.
+struct ServerSelection {
+    tested: Vec<Server>,
+    /// The servers that are left out in favour of the tested ones.
+    untested: Vec<Server>,
+}
+
 impl Stage {
-    /// The server with that name, or else with its port, as the manifests have it.
+    /// Finds a server in the manifests by its name, or else by its documented port.
     fn find_server(&self, name: &str) -> Step<Server> {
-        let (set, all) = (self.set()?, self.databases()?);
-        let (port, default_database) = SERVERS
-            .iter()
-            .find(|(known, ..)| *known == name)
-            .map(|(_, port, database)| (*port, *database))
-            .unzip();
-        let has_port = |server: &Configured| port.is_some_and(|port| server.ports.contains(&port));
-        // A PostgreSQL or MinIO of the tree has such a name too, but no use for Redis.
-        let has_name = |server: &Configured| {
-            server.workload.name().contains(name)
-                && (server.database.is_some() || !server.redis.host.is_empty() || has_port(server))
+        let set = self.set()?;
+        let candidates = self.databases()?;
+        let documented = SERVERS.iter().find(|(known, ..)| *known == name);
+        let documented_port = documented.map(|(_, port, _)| *port);
+        let documented_database = documented.map(|(_, _, database)| *database);
+        let missing = || not_found(&set, name, documented_port);
+
+        let configured = best_match(&candidates, name, documented_port).ok_or_else(missing)?;
+        let key = configured.workload.key();
+        let workload = Workload::of(&configured.workload).ok_or_else(missing)?;
+        let port = match documented_port {
+            Some(port) if configured.ports.contains(&port) => port,
+            _ => configured.ports[0],
         };
-        let found = all
-            .iter()
-            .filter(|server| has_name(server) || has_port(server))
-            .max_by_key(|server| (has_name(server), has_port(server)));
-        let missing = || {
-            port.map_or_else(
-                || Failure::violated(format!("the manifests have no server {name}")),
-                |port| missing_server(&set, port),
-            )
+        let service = services(&set, &workload)
+            .find(|service| service_has_port(service, port))
+            .ok_or_else(missing)?;
+        let container = main_container(&set, &workload).ok_or_else(missing)?;
+
+        let Some(database) = configured.database.or(documented_database) else {
+            let place = configured.place.clone();
+            return Err(Failure::violated_at(place, format!("{key} has no REDIS_DB")));
         };
-        let found = found.ok_or_else(missing)?;
-        let (key, workload) =
-            (found.workload.key(), Workload::of(&found.workload).ok_or_else(missing)?);
-        let port = port.filter(|_| has_port(found)).unwrap_or(found.ports[0]);
-        let service = services(&set, &workload).find(|service| {
-            service.items_at("/spec/ports").any(|(_, entry)| entry["port"] == port)
-        });
-        let service = service.ok_or_else(missing)?;
-        let containers = workload.containers().filter(|container| !container.init);
-        let container = containers.min_by_key(|container| {
-            !set.environment(container).iter().any(|variable| variable.name.starts_with("REDIS_"))
-        });
-        let container = container.ok_or_else(missing)?;
         let kind = match name {
             "postgres" => ServerKind::Postgres,
             "minio" => ServerKind::Minio,
             _ => ServerKind::PdfGenerator,
         };
         let config = self.case.subject.config.mcp.get(&kind).cloned().unwrap_or_default();
-        let no_database =
-            || Failure::violated_at(found.place.clone(), format!("{key} has no REDIS_DB"));
+
         Ok(Server {
             name: name.to_owned(),
             kind,
             container: container.name().to_owned(),
-            place: found.workload.place_of(&format!("{}/image", container.pointer)),
-            place_of_database: found.place.clone(),
-            database: found.database.or(default_database).ok_or_else(no_database)?,
+            place: configured.workload.place_of(&format!("{}/image", container.pointer)),
+            place_of_database: configured.place.clone(),
+            database,
             is_example: self.applied()?.fixtures.iter().any(|fixture| fixture.owner == key),
             endpoint: McpEndpoint {
                 url: format!("http://{}.{}:{port}", service.name(), service.namespace()),
@@ -184,196 +189,310 @@ impl Stage {
         })
     }
 
-    /// The servers that [`EACH`] stands for, and the others. The user's own come before our
-    /// examples, and the two that the documents describe in detail before the third. If none can
-    /// run, the first is returned, and starting it says why.
-    fn testable_servers(&self) -> Step<(Vec<Server>, Vec<Server>)> {
-        let mut all = Vec::new();
+    /// Selects the servers that [`EACH_SERVER`] stands for: those with the best [`test_rank`]. If
+    /// none can run, they are selected anyway, and starting the first reports why.
+    fn testable_servers(&self) -> Step<ServerSelection> {
+        let mut servers = Vec::new();
         for (name, ..) in SERVERS {
             match self.find_server(name) {
-                Ok(server) => all.push(server),
-                // A server that is there and cannot be reached is not passed over.
+                Ok(server) => servers.push(server),
+                // A server that exists but cannot be reached must not be skipped silently.
                 Err(failure) if failure.is_violation() && name != "pdf-generator" => {
                     return Err(failure);
                 }
                 Err(_) => {}
             }
         }
+
         let applied = self.applied()?;
-        let lacks_image = |server: &Server| {
-            applied.without_program.iter().any(|without| without.owner == server.workload)
+        let Some(best_rank) = servers.iter().map(|server| test_rank(applied, server)).min() else {
+            // No server was found. Looking for the first one again reports why.
+            let (first_name, ..) = SERVERS[0];
+            let server = self.find_server(first_name)?;
+            return Ok(ServerSelection { tested: vec![server], untested: Vec::new() });
         };
-        let rank = |server: &Server| {
-            (lacks_image(server), server.is_example, server.kind == ServerKind::PdfGenerator)
-        };
-        let Some(best) = all.iter().map(rank).min() else {
-            return self.find_server(SERVERS[0].0).map(|server| (vec![server], Vec::new()));
-        };
-        Ok(all.into_iter().partition(|server| rank(server) == best))
+        let (tested, untested) =
+            servers.into_iter().partition(|server| test_rank(applied, server) == best_rank);
+        Ok(ServerSelection { tested, untested })
     }
 
-    /// One pod only: another one could answer from its memory for a pod that has lost its tenants.
+    /// Returns the server's workload, scaled to one pod. A second pod could answer from its memory
+    /// for one that has lost its tenants.
     pub(super) fn with_one_replica(&self, server: &Server) -> Step<Object> {
-        let workload = self.set()?.get(&server.workload).cloned();
-        let mut workload = workload
-            .ok_or_else(|| Failure::broken(format!("{} is not in its set", server.workload)))?;
+        let Some(mut workload) = self.set()?.get(&server.workload).cloned() else {
+            return Err(Failure::broken(format!("{} is not in its set", server.workload)));
+        };
         if matches!(workload.kind(), "Deployment" | "StatefulSet") {
             workload.json["spec"]["replicas"] = json!(1);
         }
         Ok(workload)
     }
 
+    /// Applies the server's workload, without waiting for its pod.
     async fn start_server(&mut self, server: &Server) -> Step {
         self.has_a_program(&server.workload, "mcp-server")?;
-        self.evidence().secret(PASSWORD);
-        let ServerConfig { headers, register, call, environment, .. } = &server.config;
-        headers.iter().for_each(|(name, value)| self.evidence().secrets_of_header(name, value));
-        let values = Values::unreachable(server.kind, "tenant");
-        self.evidence().secrets_of(
-            &[&register.arguments, &call.arguments, environment]
-                .into_iter()
-                .map(|map| values.fill(map))
-                .collect(),
-        );
-        self.target().await?.apply(&[self.with_one_replica(server)?]).await?;
+        self.hide_server_secrets(server);
+
+        let target = self.target().await?;
+        let workload = self.with_one_replica(server)?;
+        target.apply(&[workload]).await?;
         Ok(())
+    }
+
+    /// Marks the secrets that are sent to the server, so that the evidence does not show them.
+    fn hide_server_secrets(&self, server: &Server) {
+        let ServerConfig { headers, register, call, environment, .. } = &server.config;
+        let evidence = self.evidence();
+
+        evidence.secret(PASSWORD);
+        for (name, value) in headers {
+            evidence.secrets_of_header(name, value);
+        }
+
+        let values = Values::unreachable(server.kind, "tenant");
+        let filled: Value = [&register.arguments, &call.arguments, environment]
+            .into_iter()
+            .map(|templates| values.fill(templates))
+            .collect();
+        evidence.secrets_of(&filled);
     }
 
     /// Starts the server with this name if its own image is available, and returns whether it
     /// crashes.
     pub(super) async fn crashes(&mut self, name: &str) -> Step<bool> {
         let server = self.find_server(name)?;
-        if server.is_example
-            || self
-                .applied()?
-                .without_program
-                .iter()
-                .any(|without| without.owner == server.workload)
-        {
+        if server.is_example || lacks_image(self.applied()?, &server) {
             return Ok(false);
         }
+
         self.start_server(&server).await?;
         match self.ready_pod(&server, None).await {
+            Ok(_) => Ok(false),
             Err(failure) if failure.is_violation() => Ok(true),
-            started => started.map(|_| false),
+            Err(failure) => Err(failure),
         }
     }
 
-    /// Waits until the server has one pod, which is ready and is not the one with the uid
-    /// `replaced`.
+    /// Waits until the server has exactly one pod, which is ready and is not the one with the uid
+    /// `replaced`. Returns that pod.
     pub(super) async fn ready_pod(
         &mut self,
         server: &Server,
         replaced: Option<&Value>,
     ) -> Step<Value> {
-        // Docker sends requests to an unhealthy container too.
         let is_compose = self.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
-        let is_ready =
-            |pod: &Value| holds(pod, "Ready") || is_compose && pod["status"]["phase"] == "Running";
-        let is_new =
-            |pod: &Value| !is_terminating(pod) && replaced != Some(&pod["metadata"]["uid"]);
-        let is_done = |pods: &[Value], _| Ok(matches!(pods, [pod] if is_ready(pod) && is_new(pod)));
-        Ok(self.await_pods(&server.workload, is_done).await?.remove(0))
+        let is_done = |pods: &[Value], _| Ok(is_one_ready_pod(pods, replaced, is_compose));
+        let mut pods = self.await_pods(&server.workload, is_done).await?;
+        Ok(pods.remove(0))
     }
 
+    /// Waits until the server is ready, and returns its container.
     pub(super) async fn server_container(&mut self, server: &Server) -> Step<ContainerRef> {
-        Ok(container_in(&self.ready_pod(server, None).await?, &server.container))
+        let pod = self.ready_pod(server, None).await?;
+        Ok(container_in(&pod, &server.container))
     }
 }
 
-/// The servers that a step's name stands for. They are started at their first use, and answer when
-/// this returns.
+/// Returns the failure for a server whose workload, Service or container cannot be found.
+fn not_found(set: &ManifestSet, name: &str, documented_port: Option<u64>) -> Failure {
+    match documented_port {
+        Some(port) => missing_server(set, port),
+        None => Failure::violated(format!("the manifests have no server {name}")),
+    }
+}
+
+/// Returns the candidate that has the name or the port. The name counts more than the port.
+fn best_match<'a>(
+    candidates: &'a [ConfiguredServer],
+    name: &str,
+    port: Option<u64>,
+) -> Option<&'a ConfiguredServer> {
+    let mut matching = Vec::new();
+    for candidate in candidates {
+        let has_port = port.is_some_and(|port| candidate.ports.contains(&port));
+        // A PostgreSQL or MinIO in the manifests has such a name too, but does not use Redis.
+        let uses_redis = candidate.database.is_some() || !candidate.redis.host.is_empty();
+        let has_name = candidate.workload.name().contains(name) && (uses_redis || has_port);
+        if has_name || has_port {
+            let score = (has_name, has_port);
+            matching.push((score, candidate));
+        }
+    }
+    matching.into_iter().max_by_key(|(score, _)| *score).map(|(_, candidate)| candidate)
+}
+
+fn service_has_port(service: &Object, port: u64) -> bool {
+    service.items_at("/spec/ports").any(|(_, entry)| entry["port"] == port)
+}
+
+/// Returns the first container that has a `REDIS_…` variable, or else the first container.
+fn main_container<'s>(set: &ManifestSet, workload: &Workload<'s>) -> Option<Container<'s>> {
+    let mut containers = workload.containers().filter(|container| !container.init).peekable();
+    let first = containers.peek().cloned();
+    containers.find(|container| has_redis_variable(set, container)).or(first)
+}
+
+fn has_redis_variable(set: &ManifestSet, container: &Container<'_>) -> bool {
+    set.environment(container).iter().any(|variable| variable.name.starts_with("REDIS_"))
+}
+
+/// Orders servers by how much they are worth testing; the lowest rank is the best.
+///
+/// Servers that can run come first. Among them, the user's own come before our examples, and the
+/// two that the documents describe in detail come before the third.
+fn test_rank(applied: &Applied, server: &Server) -> (bool, bool, bool) {
+    (lacks_image(applied, server), server.is_example, server.kind == ServerKind::PdfGenerator)
+}
+
+fn lacks_image(applied: &Applied, server: &Server) -> bool {
+    applied.without_program.iter().any(|entry| entry.owner == server.workload)
+}
+
+fn is_one_ready_pod(pods: &[Value], replaced: Option<&Value>, is_compose: bool) -> bool {
+    let [pod] = pods else { return false };
+
+    // Docker sends requests to an unhealthy container too.
+    let is_ready = holds(pod, "Ready") || (is_compose && pod["status"]["phase"] == "Running");
+    let is_new = !is_terminating(pod) && replaced != Some(&pod["metadata"]["uid"]);
+    is_ready && is_new
+}
+
+/// Returns the servers that a name in a step stands for. They are started at their first use, and
+/// are ready for calls when this returns.
 pub(super) async fn running_servers(world: &mut World, name: &str) -> Step<Vec<Server>> {
-    let (mut servers, others) = if name == EACH {
+    let ServerSelection { mut tested, untested } = if name == EACH_SERVER {
         world.stage.testable_servers()?
     } else {
-        (vec![world.stage.find_server(name)?], Vec::new())
+        ServerSelection { tested: vec![world.stage.find_server(name)?], untested: Vec::new() }
     };
-    for other in others.iter().filter(|server| server.kind != ServerKind::PdfGenerator) {
+    for server in untested.iter().filter(|server| server.kind != ServerKind::PdfGenerator) {
         world.not_asked(
-            other.to_string(),
+            server.to_string(),
             "is not tested: its image is not available; add it with `redis-conformance images \
              load FILE`",
         );
     }
-    for server in servers
-        .iter()
-        .filter(|server| !world.state.get::<Register>().servers.contains_key(&server.name))
-    {
-        if !server.is_example
-            && world.state.get::<Register>().from_template.as_ref() == Some(&server.workload)
-        {
-            let reason = "the template has a new server's manifests, but not its program";
-            return Err(Failure::unsupported(
-                Capability::Program(server.workload.name.clone()),
-                reason,
-            ));
-        }
-        world.stage.start_server(server).await?;
+
+    for server in &tested {
+        start_unless_running(world, server).await?;
     }
-    for server in &mut servers {
-        // Its crash is one fault, which the step about `REDIS_PORT` reports.
-        let doubt = world
-            .stage
-            .injected_port(&server.workload)?
-            .filter(|_| !server.is_example)
-            .map(|(text, _)| text);
-        world.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(doubt))?;
-        if let Some(known) = world.state.get::<Register>().servers.get(&server.name) {
-            *server = known.clone();
-            list_tools(world, server).await?.map_err(|(_, reason)| {
-                server
-                    .violation(format!("{server} rejects its clients: {reason}"))
-                    .titled(&format!("{server} rejects its clients"))
-            })?;
-        } else {
-            find_endpoint(world, server).await?;
-            world.state.get_mut::<Register>().servers.insert(server.name.clone(), server.clone());
-        }
+    for server in &mut tested {
+        wait_for_pod(world, server).await?;
+        connect(world, server).await?;
     }
-    Ok(servers)
+    Ok(tested)
+}
+
+async fn start_unless_running(world: &mut World, server: &Server) -> Step {
+    let state = world.state.get::<Register>();
+    if state.servers.contains_key(&server.name) {
+        return Ok(());
+    }
+
+    let is_from_template = state.from_template.as_ref() == Some(&server.workload);
+    if is_from_template && !server.is_example {
+        let program = Capability::Program(server.workload.name.clone());
+        let reason = "the template has a new server's manifests, but not its program";
+        return Err(Failure::unsupported(program, reason));
+    }
+    world.stage.start_server(server).await
+}
+
+/// Waits until the server's pod is ready.
+async fn wait_for_pod(world: &mut World, server: &Server) -> Step {
+    // A crash on an injected `REDIS_PORT` is a single fault, which the step about that variable
+    // reports. Here it only skips the scenario.
+    let doubt = match world.stage.injected_port(&server.workload)? {
+        Some(injected) if !server.is_example => Some(injected.message),
+        _ => None,
+    };
+    world.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(doubt))?;
+    Ok(())
+}
+
+/// Waits until the server speaks MCP, and fills in its endpoint and tools. They are discovered at
+/// the first use, and remembered for later steps.
+async fn connect(world: &mut World, server: &mut Server) -> Step {
+    let Some(known) = world.state.get::<Register>().servers.get(&server.name).cloned() else {
+        find_endpoint(world, server).await?;
+        world.state.get_mut::<Register>().servers.insert(server.name.clone(), server.clone());
+        return Ok(());
+    };
+
+    *server = known;
+    match list_tools(world, server).await? {
+        Ok(_) => Ok(()),
+        Err(ClientRejection { reason, .. }) => Err(server
+            .violation(format!("{server} rejects its clients: {reason}"))
+            .titled(&format!("{server} rejects its clients"))),
+    }
 }
 
 /// Completes the server's URL with the path at which it lists its tools.
 async fn find_endpoint(world: &mut World, server: &mut Server) -> Step {
-    let paths = server.config.path.clone().map_or_else(
-        || vec!["/mcp".into(), format!("/{}/mcp", server.name), "/".into()],
-        |path| vec![path],
-    );
+    let paths: Vec<String> = match &server.config.path {
+        Some(path) => vec![path.clone()],
+        None => vec!["/mcp".into(), format!("/{}/mcp", server.name), "/".into()],
+    };
+
     let origin = server.endpoint.url.clone();
     for path in &paths {
         server.endpoint.url = format!("{origin}/{}", path.trim_start_matches('/'));
-        let (header, reason) = match list_tools(world, server).await? {
+        let rejection = match list_tools(world, server).await? {
             Ok(tools) => {
                 server.tools = tools;
                 return Ok(());
             }
-            Err((401 | 403, reason)) => ("  Authorization: Bearer TOKEN", reason),
-            Err((421, reason)) => ("  Host: mcp.example.com", reason),
-            Err(_) => continue,
+            Err(rejection) => rejection,
         };
-        return Err(server.needs_config(
-            &format!("rejects the test client ({reason})"),
-            vec!["headers:".into(), header.into()],
-        ));
+
+        if let Some(header) = rejection.suggested_header() {
+            let problem = format!("rejects the test client ({})", rejection.reason);
+            return Err(server.needs_config(&problem, vec!["headers:".into(), header.into()]));
+        }
     }
-    Err(server.needs_config(
-        &format!("does not speak MCP's Streamable HTTP at {}", paths.join(" or ")),
-        vec!["path: /PATH".into()],
-    ))
+
+    let problem = format!("does not speak MCP's Streamable HTTP at {}", paths.join(" or "));
+    Err(server.needs_config(&problem, vec!["path: /PATH".into()]))
 }
 
-/// Waits for an answer through the Service, which learns of a ready pod a moment later. The inner
-/// error is a rejection.
-async fn list_tools(world: &mut World, server: &Server) -> Step<Result<Vec<Tool>, (u16, String)>> {
+/// An HTTP answer to `tools/list` that is not MCP.
+struct ClientRejection {
+    status: u16,
+    reason: String,
+}
+
+impl ClientRejection {
+    /// Returns a line for the config file with the header that the server seems to require. Returns
+    /// `None` if the status does not point at a header.
+    fn suggested_header(&self) -> Option<&'static str> {
+        match self.status {
+            // Unauthorized, Forbidden
+            401 | 403 => Some("  Authorization: Bearer TOKEN"),
+            // Misdirected Request
+            421 => Some("  Host: mcp.example.com"),
+            _ => None,
+        }
+    }
+}
+
+/// The answer to `tools/list`.
+type ToolListing = Result<Vec<Tool>, ClientRejection>;
+
+/// Sends `tools/list` until the server answers. A Service forwards to a pod only a moment after the
+/// pod is ready.
+async fn list_tools(world: &mut World, server: &Server) -> Step<ToolListing> {
     let client = world.client().await?;
-    let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(100));
-    let answer = wait.met::<_, Failure, _>(format!("{server} to answer"), || async {
-        Ok(match client.list_tools(&server.endpoint).await? {
-            Listed::Tools(tools) => Look::Ready(Ok(tools)),
-            Listed::Rejected { status, reason } => Look::Ready(Err((status, reason))),
-            Listed::Unreached(reason) => Look::NotYet(reason),
-        })
-    });
-    world.stage.while_these_start(std::slice::from_ref(&server.workload), answer).await
+    let wait = Until::within(world.stage.default_timeout())
+        .every(POLL_INTERVAL)
+        .met(format!("{server} to answer"), || poll_tools(&client, server));
+    world.stage.while_these_start(slice::from_ref(&server.workload), wait).await
+}
+
+async fn poll_tools(client: &Client, server: &Server) -> Step<Look<ToolListing>> {
+    Ok(match client.list_tools(&server.endpoint).await? {
+        Listed::Tools(tools) => Look::Ready(Ok(tools)),
+        Listed::Rejected { status, reason } => Look::Ready(Err(ClientRejection { status, reason })),
+        Listed::Unreached(reason) => Look::NotYet(reason),
+    })
 }

@@ -1,48 +1,59 @@
-//! Reads and writes tenants in Redis, past their server.
+//! Steps that read and write tenants directly in Redis, bypassing their MCP server. They check what
+//! a server stores, and what it loads.
 
 use super::{
     Register, Server, Tenant,
     answer::{Expected, as_text, contains, difference},
-    backend::DEFAULT_TEXT,
-    tools::Purpose,
+    backend::{DEFAULT_TEXT, Values, tenant_values},
+    calls::{call_for, works_as_before},
+    registered::register_tenant,
+    server::running_servers,
+    tools::{Invocation, Purpose},
 };
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
     scenario::steps::{Failure, Premise, Step, World, data},
-    survival::traffic::{Called, Load},
-    systems::mcp::{
-        steps::tenants::{backend, calls, registered, server},
-        workloads::SERVERS,
-    },
+    survival::traffic::{Called, Client, Endpoint, Load},
+    systems::mcp::workloads::SERVERS,
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 /// How long a server may take to notice that Redis is back.
-const RECONNECT: Duration = Duration::from_secs(30);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a new tenant is registered while waiting for a server to reconnect.
+const REGISTRATION_INTERVAL: Duration = Duration::from_secs(2);
 /// With so many other keys, a server that reads only the first page of `SCAN` misses tenants.
 const OTHER_KEYS: u64 = 5000;
-/// Of more tenants than this, an evenly spaced sample is called.
+/// If there are more tenants than this, only an evenly spaced selection is called.
 const MAX_CALLS: usize = 50;
-/// A tenant under the key of another server.
-const STRANGER: &str = "stranger";
+/// The id of a tenant that is stored under the key prefix of another server.
+const FOREIGN_TENANT: &str = "stranger";
+/// The reply to `TTL` for a key that exists and does not expire.
+const NO_EXPIRY: i64 = -1;
 
-/// A tenant as its server stores it. Entries that steps write are copies of one, since the
-/// documents do not name the fields.
-struct Sample {
+/// A tenant as its server stores it.
+///
+/// The documents do not name the fields of the stored JSON. So steps that write tenants to Redis
+/// write copies of a sample, with another id.
+struct TenantSample {
     id: String,
     json: String,
     tenant: Tenant,
 }
 
-impl Sample {
+impl TenantSample {
+    /// Returns the stored JSON for a copy with this id.
     fn json_for(&self, tenant: &str) -> String {
         let quoted = Value::from(tenant).to_string();
-        self.json.replace(&self.id, &quoted[1..quoted.len() - 1])
+        let escaped = &quoted[1..quoted.len() - 1];
+        self.json.replace(&self.id, escaped)
     }
 
+    /// Returns the scenario's record for a copy with this id.
     fn tenant_for(&self, tenant: &str) -> Step<Tenant> {
         let mut copy = self.tenant.clone();
         if let Expected::Answer(answer) = &mut copy.expected {
@@ -53,7 +64,7 @@ impl Sample {
 }
 
 impl World {
-    /// What Redis holds under the tenant's key.
+    /// Returns the string under the tenant's key in Redis, or `None` if the key does not exist.
     pub(super) async fn stored_tenant(
         &mut self,
         server: &Server,
@@ -63,49 +74,66 @@ impl World {
     }
 }
 
+/// Returns the string under the key, or `None` if the key does not exist. A key of another type is
+/// a violation.
 async fn stored_text(world: &mut World, database: u64, key: &str) -> Step<Option<String>> {
-    match as_text(&world.in_database(database, &["TYPE", key]).await?).as_str() {
+    let key_type = world.in_database(database, &["TYPE", key]).await?;
+    match as_text(&key_type).as_str() {
         "none" => Ok(None),
-        "string" => Ok(Some(as_text(&world.in_database(database, &["GET", key]).await?))),
+        "string" => {
+            let value = world.in_database(database, &["GET", key]).await?;
+            Ok(Some(as_text(&value)))
+        }
         other => Err(Failure::violated(format!(
             "{key} in database {database} is a {other}, not a JSON string"
         ))),
     }
 }
 
-/// The key must exist and must not expire.
-async fn has_key(world: &mut World, server: &Server, database: u64, key: &str) -> Step {
-    let missing = format!("there is no {key} in database {database}");
-    match world.in_database(database, &["TTL", key]).await?.as_i64() {
-        Some(-1) => Ok(()),
+/// Checks that the key exists and does not expire.
+async fn check_key(world: &mut World, server: &Server, database: u64, key: &str) -> Step {
+    let ttl = world.in_database(database, &["TTL", key]).await?;
+    match ttl.as_i64() {
+        Some(NO_EXPIRY) => Ok(()),
         Some(seconds @ 0..) => {
             Err(server.violation(format!("{key} in database {database} expires in {seconds} s")))
         }
-        _ if server.database == database => {
-            Err(server.violation(missing).titled(&missing_key_title(world, server, key).await))
-        }
-        _ => Err(Failure::violated_at(server.place_of_database.clone(), missing)
-            .titled(&format!(
-                "{server} is set to use database {}, expected {database}",
-                server.database
-            ))
-            .unsafely_fixed_by(format!("Set `REDIS_DB` to {database}."))),
+        _ => Err(missing_key_failure(world, server, database, key).await),
     }
 }
 
-/// Tells a tenant under another key from one that is not in the server's database.
-async fn missing_key_title(world: &mut World, server: &Server, key: &str) -> String {
-    let (tenant, database) = (key.rsplit(':').next().unwrap_or_default(), server.database);
-    match world.keys(database, &format!("*{tenant}*")).await.as_deref() {
+/// Returns the failure for a missing key. It blames the manifests if they give the server another
+/// database, and otherwise the server's program.
+async fn missing_key_failure(
+    world: &mut World,
+    server: &Server,
+    database: u64,
+    key: &str,
+) -> Failure {
+    let message = format!("there is no {key} in database {database}");
+    if server.database != database {
+        let title =
+            format!("{server} is set to use database {}, expected {database}", server.database);
+        return Failure::violated_at(server.place_of_database.clone(), message)
+            .titled(&title)
+            .unsafely_fixed_by(format!("Set `REDIS_DB` to {database}."));
+    }
+
+    // The title says whether the tenant is under another key, or not in the database at all.
+    let tenant = key.rsplit(':').next().unwrap_or_default();
+    let similar_keys = world.keys(database, &format!("*{tenant}*")).await;
+    let title = match similar_keys.as_deref() {
         Ok([]) => format!(
             "{server} has written no key for {tenant:?} to database {database} of this Redis"
         ),
         Ok([other]) => format!("database {database} has the key {other}, expected {key}"),
         _ => format!("{server} has not written {key} to database {database}"),
-    }
+    };
+    server.violation(message).titled(&title)
 }
 
-async fn has_all_parameters(
+/// Checks that the key holds JSON with all arguments of the tenant's registration.
+async fn check_parameters(
     world: &mut World,
     server: &Server,
     tenant: &str,
@@ -113,45 +141,43 @@ async fn has_all_parameters(
     key: &str,
 ) -> Step {
     let arguments = world.registered_tenant(server, tenant)?.arguments;
-    has_key(world, server, database, key).await?;
-    let stored =
-        serde_json::from_str(&stored_text(world, database, key).await?.unwrap_or_default());
-    let stored = stored.map_err(|error| {
-        server
-            .violation(format!("{key} in database {database} is not JSON: {error}"))
-            .titled(&format!("{key} is not stored as JSON"))
+    check_key(world, server, database, key).await?;
+
+    let text = stored_text(world, database, key).await?.unwrap_or_default();
+    let stored: Value = serde_json::from_str(&text).map_err(|error| {
+        let message = format!("{key} in database {database} is not JSON: {error}");
+        server.violation(message).titled(&format!("{key} is not stored as JSON"))
     })?;
-    match difference(tenant, &arguments, &stored) {
-        Some(difference) => Err(server
-            .violation(format!(
-                "{key} in database {database} is not what was registered: {difference}"
-            ))
-            .titled(&format!("{key} is not stored as it was registered"))
-            .titled(&format!("the stored tenant {tenant:?} of {server} differs: {difference}"))),
-        None => Ok(()),
-    }
+
+    let Some(difference) = difference(tenant, &arguments, &stored) else { return Ok(()) };
+    let message = format!("{key} in database {database} is not what was registered: {difference}");
+    Err(server
+        .violation(message)
+        .titled(&format!("{key} is not stored as it was registered"))
+        .titled(&format!("the stored tenant {tenant:?} of {server} differs: {difference}")))
 }
 
 /// Lets the server store a tenant, and takes that entry out of Redis.
-async fn stored_sample(world: &mut World, server: &Server, text: Option<&str>) -> Step<Sample> {
+async fn take_sample(world: &mut World, server: &Server, text: Option<&str>) -> Step<TenantSample> {
     let id = format!("specimen{}", world.state.get::<Register>().tenants.len());
-    registered::register_tenant(world, server, &id, text).await?;
-    let elsewhere = || {
-        Failure::skipped(format!("{server} does not store its tenants under {}", server.key("*")))
+    register_tenant(world, server, &id, text).await?;
+
+    let Some(json) = world.stored_tenant(server, &id).await? else {
+        let reason = format!("{server} does not store its tenants under {}", server.key("*"));
+        return Err(Failure::skipped(reason));
     };
-    let json = world.stored_tenant(server, &id).await?.ok_or_else(elsewhere)?;
     world.in_database(server.database, &["DEL", &server.key(&id)]).await?;
-    Ok(Sample { tenant: world.registered_tenant(server, &id)?, id, json })
+
+    let tenant = world.registered_tenant(server, &id)?;
+    Ok(TenantSample { id, json, tenant })
 }
 
-async fn write_stranger(world: &mut World, server: &Server, sample: &Sample) -> Step {
-    world
-        .in_database(
-            server.database,
-            &["SET", &format!("mcp:other:tenant:{STRANGER}"), &sample.json_for(STRANGER)],
-        )
-        .await
-        .map(drop)
+/// Writes a valid tenant to the server's database, under the key prefix of another server.
+async fn write_foreign_tenant(world: &mut World, server: &Server, sample: &TenantSample) -> Step {
+    let key = format!("mcp:other:tenant:{FOREIGN_TENANT}");
+    let json = sample.json_for(FOREIGN_TENANT);
+    world.in_database(server.database, &["SET", &key, &json]).await?;
+    Ok(())
 }
 
 /// Reads this key in Redis. It must contain all data with which an earlier step registered the
@@ -166,8 +192,9 @@ async fn the_database_holds_the_tenant(
     key: String,
 ) -> Step {
     let mut failures = Vec::new();
-    for server in server::running_servers(world, &server).await? {
-        failures.extend(has_all_parameters(world, &server, &tenant, database, &key).await.err());
+    for server in running_servers(world, &server).await? {
+        let result = check_parameters(world, &server, &tenant, database, &key).await;
+        failures.extend(result.err());
     }
     Failure::all(failures)
 }
@@ -178,12 +205,10 @@ async fn the_database_holds_the_tenant(
 #[then(expr = "the {string} server has stored the tenant {string} as JSON with all its parameters")]
 async fn the_tenant_is_stored_as_json(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
-    for server in server::running_servers(world, &server).await? {
-        failures.extend(
-            has_all_parameters(world, &server, &tenant, server.database, &server.key(&tenant))
-                .await
-                .err(),
-        );
+    for server in running_servers(world, &server).await? {
+        let key = server.key(&tenant);
+        let result = check_parameters(world, &server, &tenant, server.database, &key).await;
+        failures.extend(result.err());
     }
     Failure::all(failures)
 }
@@ -197,8 +222,9 @@ async fn the_tenant_is_stored_in(
     database: u64,
 ) -> Step {
     let mut failures = Vec::new();
-    for server in server::running_servers(world, &server).await? {
-        failures.extend(has_key(world, &server, database, &server.key(&tenant)).await.err());
+    for server in running_servers(world, &server).await? {
+        let result = check_key(world, &server, database, &server.key(&tenant)).await;
+        failures.extend(result.err());
     }
     Failure::all(failures)
 }
@@ -213,12 +239,13 @@ async fn the_tenant_is_stored_in_its_own_database(
     tenant: String,
 ) -> Step {
     let mut failures = Vec::new();
-    for server in server::running_servers(world, &server).await? {
+    for server in running_servers(world, &server).await? {
         let database = SERVERS
             .iter()
             .find(|(name, ..)| *name == server.name)
             .map_or(server.database, |(.., database)| *database);
-        failures.extend(has_key(world, &server, database, &server.key(&tenant)).await.err());
+        let result = check_key(world, &server, database, &server.key(&tenant)).await;
+        failures.extend(result.err());
     }
     Failure::all(failures)
 }
@@ -227,25 +254,28 @@ async fn the_tenant_is_stored_in_its_own_database(
 /// unavailable.
 #[then(expr = "Redis eventually has the tenant {string} of the {string} server")]
 async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> Step {
-    for server in server::running_servers(world, &server).await? {
-        let (endpoint, key, client) =
-            (world.endpoint(server.database).await?, server.key(&tenant), world.client().await?);
-        let wait = Until::within(RECONNECT).every(Duration::from_millis(100));
-        wait.met::<_, Failure, _>(
-            format!("{key} to be in database {}", server.database),
-            || async {
-                let answer = client.command(&endpoint, &["EXISTS", &key]).await?;
-                Ok(if answer.number() == Some(1) {
-                    Look::Ready(())
-                } else {
-                    Look::NotYet(format!("EXISTS answers {answer}"))
-                })
-            },
-        )
-        .await
-        .map_err(|late| late.standing_at([server.place.clone()]))?;
+    for server in running_servers(world, &server).await? {
+        let endpoint = world.endpoint(server.database).await?;
+        let client = world.client().await?;
+        let key = server.key(&tenant);
+
+        let poll = || poll_for_key(&client, &endpoint, &key);
+        Until::within(RECONNECT_TIMEOUT)
+            .every(POLL_INTERVAL)
+            .met(format!("{key} to be in database {}", server.database), poll)
+            .await
+            .map_err(|failure| failure.standing_at([server.place.clone()]))?;
     }
     Ok(())
+}
+
+async fn poll_for_key(client: &Client, endpoint: &Endpoint, key: &str) -> Step<Look<()>> {
+    let reply = client.command(endpoint, &["EXISTS", key]).await?;
+    if reply.number() == Some(1) {
+        Ok(Look::Ready(()))
+    } else {
+        Ok(Look::NotYet(format!("EXISTS answers {reply}")))
+    }
 }
 
 declare!(the_server_stores_again: StartsBackend);
@@ -253,37 +283,48 @@ declare!(the_server_stores_again: StartsBackend);
 /// Fix: In the server's code, connect to Redis again after an error.
 #[then(expr = "the {string} server stores new tenants again within {int} seconds")]
 async fn the_server_stores_again(world: &mut World, server: String, seconds: u64) -> Step {
-    for server in server::running_servers(world, &server).await? {
-        let (endpoint, client) = (world.endpoint(server.database).await?, world.client().await?);
-        let (register, values) = (
-            server.invocation(Purpose::Register)?,
-            backend::tenant_values(world, &server, "later", None).await?,
-        );
-        let attempts = std::cell::Cell::new(0);
-        let wait = Until::within(Duration::from_secs(seconds)).every(Duration::from_secs(2));
-        wait.met::<_, Failure, _>(format!("{server} to use Redis again"), || async {
-            let mut values = values.clone();
-            values.tenant += &attempts.replace(attempts.get() + 1).to_string();
-            let answer = client
-                .call_tool_at(
-                    &server.endpoint,
-                    &register.tool,
-                    values.fill(&register.arguments).into(),
-                )
-                .await?;
-            let is_stored =
-                client.command(&endpoint, &["EXISTS", &server.key(&values.tenant)]).await?.number()
-                    == Some(1);
-            Ok(if is_stored {
-                Look::Ready(())
-            } else {
-                Look::NotYet(format!("a new tenant is not in Redis; the server answers {answer}"))
-            })
-        })
-        .await
-        .map_err(|late| late.standing_at([server.place.clone()]))?;
+    for server in running_servers(world, &server).await? {
+        let endpoint = world.endpoint(server.database).await?;
+        let client = world.client().await?;
+        let registration = server.invocation(Purpose::Register)?;
+        let values = tenant_values(world, &server, "later", None).await?;
+
+        let attempts = Cell::new(0);
+        let poll =
+            || register_next_tenant(&client, &endpoint, &server, &registration, &values, &attempts);
+        Until::within(Duration::from_secs(seconds))
+            .every(REGISTRATION_INTERVAL)
+            .met(format!("{server} to use Redis again"), poll)
+            .await
+            .map_err(|failure| failure.standing_at([server.place.clone()]))?;
     }
     Ok(())
+}
+
+/// Registers a new tenant, whose id ends in the number of the attempt. The result is ready if Redis
+/// then has that tenant.
+async fn register_next_tenant(
+    client: &Client,
+    redis: &Endpoint,
+    server: &Server,
+    registration: &Invocation,
+    values: &Values,
+    attempts: &Cell<u32>,
+) -> Step<Look<()>> {
+    let attempt = attempts.get();
+    attempts.set(attempt + 1);
+    let mut values = values.clone();
+    values.tenant.push_str(&attempt.to_string());
+
+    let arguments = Value::Object(values.fill(&registration.arguments));
+    let answer = client.call_tool_at(&server.endpoint, &registration.tool, arguments).await?;
+
+    let exists = client.command(redis, &["EXISTS", &server.key(&values.tenant)]).await?;
+    if exists.number() == Some(1) {
+        Ok(Look::Ready(()))
+    } else {
+        Ok(Look::NotYet(format!("a new tenant is not in Redis; the server answers {answer}")))
+    }
 }
 
 declare!(tenants_are_registered: StartsBackend);
@@ -291,24 +332,19 @@ declare!(tenants_are_registered: StartsBackend);
 /// database.
 #[given(expr = "{int} tenants are registered at the {string} server, among other keys")]
 async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> Step {
-    for server in server::running_servers(world, &name).await? {
-        let sample = stored_sample(world, &server, None).await?;
-        write_stranger(world, &server, &sample).await?;
-        data::load(
-            world,
-            server.database,
-            Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEYS),
-            OTHER_KEYS,
-        )
-        .await?;
+    for server in running_servers(world, &name).await? {
+        let sample = take_sample(world, &server, None).await?;
+        write_foreign_tenant(world, &server, &sample).await?;
+        let other_keys = Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEYS);
+        data::load(world, server.database, other_keys, OTHER_KEYS).await?;
     }
-    for server in server::running_servers(world, &name).await? {
-        // Two backends show whether each tenant gets its own pool back.
-        for (tenant, text) in (0..count)
-            .map(|number| format!("tenant{number}"))
-            .zip([DEFAULT_TEXT, "invoices"].into_iter().cycle())
-        {
-            registered::register_tenant(world, &server, &tenant, Some(text)).await?;
+
+    for server in running_servers(world, &name).await? {
+        for number in 0..count {
+            // Two backends show whether each tenant gets its own pool back.
+            let text = if number.is_multiple_of(2) { DEFAULT_TEXT } else { "invoices" };
+            let tenant = format!("tenant{number}");
+            register_tenant(world, &server, &tenant, Some(text)).await?;
             world.state.get_mut::<Register>().numbered.push(server.tenant_key(&tenant));
         }
     }
@@ -320,34 +356,49 @@ declare!(redis_holds_tenants: StartsBackend);
 /// ignore.
 #[given(expr = "Redis holds {int} tenants of the {string} server, and some invalid entries")]
 async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> Step {
-    for server in server::running_servers(world, &server).await? {
-        let mut sample = stored_sample(world, &server, None).await?;
-        // An empty object must not be taken for the number's place.
+    for server in running_servers(world, &server).await? {
+        let mut sample = take_sample(world, &server, None).await?;
+        // The bulk load replaces each `{}` by a number, which must not hit an empty JSON object.
         sample.json = sample.json.replace("{}", "{ }");
-        data::load(
-            world,
-            server.database,
-            Load::command(&["SET", &server.key("t{}"), &sample.json_for("t{}")], 0..count),
-            count,
-        )
-        .await?;
-        for tenant in (0..count).map(|number| format!("t{number}")) {
-            world
-                .state
-                .get_mut::<Register>()
-                .tenants
-                .insert(server.tenant_key(&tenant), sample.tenant_for(&tenant)?);
-            world.state.get_mut::<Register>().numbered.push(server.tenant_key(&tenant));
-        }
-        write_stranger(world, &server, &sample).await?;
-        // All sort before the tenants.
-        for [command, name, value] in [
-            ["SET", "a-damaged", "{\"tenant_id\": \"a-dam"],
-            ["SET", "a-list", "[]"],
-            ["RPUSH", "a-queue", "1"],
-        ] {
-            world.in_database(server.database, &[command, &server.key(name), value]).await?;
-        }
+
+        write_numbered_tenants(world, &server, &sample, count).await?;
+        write_foreign_tenant(world, &server, &sample).await?;
+        write_invalid_entries(world, &server).await?;
+    }
+    Ok(())
+}
+
+/// Writes copies of the sample as the tenants `t0`, `t1` and so on, and records them.
+async fn write_numbered_tenants(
+    world: &mut World,
+    server: &Server,
+    sample: &TenantSample,
+    count: u64,
+) -> Step {
+    let key = server.key("t{}");
+    let json = sample.json_for("t{}");
+    let load = Load::command(&["SET", &key, &json], 0..count);
+    data::load(world, server.database, load, count).await?;
+
+    let state = world.state.get_mut::<Register>();
+    for number in 0..count {
+        let tenant = format!("t{number}");
+        state.tenants.insert(server.tenant_key(&tenant), sample.tenant_for(&tenant)?);
+        state.numbered.push(server.tenant_key(&tenant));
+    }
+    Ok(())
+}
+
+/// Writes entries that are not tenants under the server's key prefix. Their keys sort before those
+/// of the tenants.
+async fn write_invalid_entries(world: &mut World, server: &Server) -> Step {
+    let entries = [
+        ("SET", "a-damaged", "{\"tenant_id\": \"a-dam"),
+        ("SET", "a-list", "[]"),
+        ("RPUSH", "a-queue", "1"),
+    ];
+    for (command, id, value) in entries {
+        world.in_database(server.database, &[command, &server.key(id), value]).await?;
     }
     Ok(())
 }
@@ -362,8 +413,9 @@ async fn another_server_writes(
     server: String,
     text: String,
 ) -> Step {
-    for server in server::running_servers(world, &server).await? {
-        let json = stored_sample(world, &server, Some(&text)).await?.json_for(&tenant);
+    for server in running_servers(world, &server).await? {
+        let sample = take_sample(world, &server, Some(&text)).await?;
+        let json = sample.json_for(&tenant);
         world.in_database(server.database, &["SET", &server.key(&tenant), &json]).await?;
     }
     Ok(())
@@ -375,55 +427,69 @@ async fn another_server_writes(
 #[then(expr = "the {string} server has these {int} tenants and no other")]
 async fn the_server_has_these_tenants(world: &mut World, server: String, count: usize) -> Step {
     world.premise(Premise::AtLeastOne("tenant"), count > 0);
-    for server in server::running_servers(world, &server).await? {
-        let of_server =
-            world.state.get::<Register>().numbered.iter().filter(|(name, _)| *name == server.name);
-        let tenants: Vec<String> = of_server.map(|(_, tenant)| tenant.clone()).collect();
+    for server in running_servers(world, &server).await? {
+        let tenants = numbered_tenants(world, &server);
         if tenants.len() != count {
             return Err(Failure::broken(format!(
                 "earlier steps gave {server} {} tenants, not {count}",
                 tenants.len()
             )));
         }
-        let called: Vec<&String> =
-            tenants.iter().rev().step_by(count.div_ceil(MAX_CALLS).max(1)).collect();
-        // All at once: the first call may make the server load the others.
-        for tenant in &called {
-            has_key(world, &server, server.database, &server.key(tenant)).await?;
-            world
-                .in_database(
-                    server.database,
-                    &["RENAME", &server.key(tenant), &format!("hidden:{tenant}")],
-                )
-                .await?;
-        }
-        for tenant in &called {
-            let not_loaded = |seen| {
-                server
-                    .violation(format!(
-                        "{server} did not load {tenant:?} at its start. With the key hidden: \
-                         {seen}"
-                    ))
-                    .titled(&format!("{server} did not load {tenant:?} at its start"))
-            };
-            calls::works_as_before(world, &server, tenant).await?.map_err(not_loaded)?;
-            world
-                .in_database(
-                    server.database,
-                    &["RENAME", &format!("hidden:{tenant}"), &server.key(tenant)],
-                )
-                .await?;
-        }
-        if matches!(calls::call_for(world, &server, STRANGER).await?, Called::Done(answer) if contains(&answer, DEFAULT_TEXT))
-        {
-            return Err(server.violation(format!(
-                "{server} has loaded {STRANGER:?}, a tenant of another server"
-            )));
-        }
+
+        let spacing = count.div_ceil(MAX_CALLS).max(1);
+        let selected: Vec<String> = tenants.into_iter().rev().step_by(spacing).collect();
+        check_tenants_are_in_memory(world, &server, &selected).await?;
+        check_foreign_tenant_is_ignored(world, &server).await?;
+
         world.stage.note(format!(
             "{server} works for {} tenants while their keys are hidden",
-            called.len()
+            selected.len()
         ));
+    }
+    Ok(())
+}
+
+/// Returns the ids of the server's tenants that earlier steps created in bulk.
+fn numbered_tenants(world: &World, server: &Server) -> Vec<String> {
+    let numbered = &world.state.get::<Register>().numbered;
+    numbered.iter().filter(|key| key.server == server.name).map(|key| key.tenant.clone()).collect()
+}
+
+/// Checks that each tenant works while its key is renamed, so that the server cannot look it up.
+async fn check_tenants_are_in_memory(
+    world: &mut World,
+    server: &Server,
+    tenants: &[String],
+) -> Step {
+    // Hide all keys first, because the first call may make the server load the other tenants.
+    for tenant in tenants {
+        let key = server.key(tenant);
+        check_key(world, server, server.database, &key).await?;
+        world.in_database(server.database, &["RENAME", &key, &hidden_key(tenant)]).await?;
+    }
+
+    for tenant in tenants {
+        if let Err(reason) = works_as_before(world, server, tenant).await? {
+            let title = format!("{server} did not load {tenant:?} at its start");
+            let message = format!("{title}. With the key hidden: {reason}");
+            return Err(server.violation(message).titled(&title));
+        }
+        let key = server.key(tenant);
+        world.in_database(server.database, &["RENAME", &hidden_key(tenant), &key]).await?;
+    }
+    Ok(())
+}
+
+fn hidden_key(tenant: &str) -> String {
+    format!("hidden:{tenant}")
+}
+
+async fn check_foreign_tenant_is_ignored(world: &mut World, server: &Server) -> Step {
+    if let Called::Done(answer) = call_for(world, server, FOREIGN_TENANT).await?
+        && contains(&answer, DEFAULT_TEXT)
+    {
+        let message = format!("{server} has loaded {FOREIGN_TENANT:?}, a tenant of another server");
+        return Err(server.violation(message));
     }
     Ok(())
 }
@@ -432,6 +498,6 @@ declare!(redis_takes_no_more_writes: InjectsFault);
 /// Makes Redis refuse every write. Reads still work.
 #[when("Redis takes no more writes")]
 async fn redis_takes_no_more_writes(world: &mut World) -> Step {
-    // It has no replica.
+    // This Redis has no replica, so requiring one blocks all writes.
     world.in_database(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).await.map(drop)
 }

@@ -1,4 +1,8 @@
-//! Finds a server's tools and their arguments in its answer to `tools/list`. It calls nothing.
+//! Chooses a server's tools and guesses their arguments, from its answer to `tools/list`.
+//!
+//! Each server names its tools and arguments differently, so they are recognised by the words in
+//! their names. The result contains placeholders such as `{tenant}` and `{host}`, which are filled
+//! in for each call. Nothing here calls a tool.
 
 use super::backend::port;
 use crate::{
@@ -9,10 +13,13 @@ use crate::{
 };
 use serde_json::{Map, Value, json};
 
-/// Schemas may refer to themselves.
+/// How deep nested objects and references are followed. Schemas may refer to themselves.
 const MAX_DEPTH: usize = 3;
-/// A tool with one of these words in its name is never chosen to test a tenant.
-const CHANGES: [&str; 10] = [
+/// An argument with one of these words in its name turns TLS on or off.
+const TLS_WORDS: &[&str] = &["secure", "ssl", "tls", "https"];
+/// A tool with one of these words in its name may change data, so it is not guessed to be the one
+/// that tests a tenant.
+const MUTATING_WORDS: [&str; 10] = [
     "register",
     "unregister",
     "deregister",
@@ -25,11 +32,23 @@ const CHANGES: [&str; 10] = [
     "clear",
 ];
 
-/// What a tool is needed for.
+/// The job that a tool is needed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
+    /// To register a tenant.
     Register,
+    /// To show that a registered tenant works.
     Call,
+}
+
+impl Purpose {
+    /// Returns the line that starts the section for this purpose in the config file.
+    fn config_key(self) -> &'static str {
+        match self {
+            Self::Register => "register:",
+            Self::Call => "call:",
+        }
+    }
 }
 
 /// A tool and its arguments, which contain placeholders.
@@ -39,89 +58,66 @@ pub(super) struct Invocation {
     pub(super) arguments: Map<String, Value>,
 }
 
-/// What discovery could not decide, and the lines of the server's config section that decide it.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Undiscovered {
-    pub(super) problem: String,
-    pub(super) lines: Vec<String>,
-}
-
-impl Purpose {
-    fn config_key(self) -> &'static str {
-        if self == Self::Register { "register:" } else { "call:" }
-    }
-}
-
 impl Invocation {
-    /// The same as lines of the config file.
+    /// Returns the invocation as lines of the config file.
     pub(super) fn lines(&self, purpose: Purpose) -> Vec<String> {
-        let head = [
+        let mut lines = vec![
             purpose.config_key().to_owned(),
             format!("  tool: {}", self.tool),
             "  arguments:".to_owned(),
         ];
-        head.into_iter()
-            .chain(self.arguments.iter().map(|(name, value)| format!("    {name}: {value}")))
-            .collect()
+        for (name, value) in &self.arguments {
+            lines.push(format!("    {name}: {value}"));
+        }
+        lines
     }
 
-    /// The same with the other spelling of an object store's address. No schema says whether it
-    /// starts with `http://`.
+    /// Returns a copy with the other spelling of an object store's address, because no schema says
+    /// whether it starts with `http://`. Returns `None` if no argument is such an address.
     pub(super) fn with_other_endpoint(&self) -> Option<Self> {
+        const ENDPOINT: &str = "\"{endpoint}\"";
+        const URL: &str = "\"{url}\"";
+
         let text = Value::Object(self.arguments.clone()).to_string();
-        let (from, to) = [("\"{endpoint}\"", "\"{url}\""), ("\"{url}\"", "\"{endpoint}\"")]
-            .into_iter()
-            .find(|(from, _)| text.contains(from))?;
-        Some(Self {
-            tool: self.tool.clone(),
-            arguments: serde_json::from_str(&text.replace(from, to)).ok()?,
-        })
+        let swapped = if text.contains(ENDPOINT) {
+            text.replace(ENDPOINT, URL)
+        } else if text.contains(URL) {
+            text.replace(URL, ENDPOINT)
+        } else {
+            return None;
+        };
+        Some(Self { tool: self.tool.clone(), arguments: serde_json::from_str(&swapped).ok()? })
     }
 }
 
-fn has_word(name: &str, wanted: &[&str]) -> bool {
-    words(name).iter().any(|word| wanted.contains(&word.as_str()))
+/// The reason why a tool or an argument could not be discovered.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Undiscovered {
+    /// Continues "the … server".
+    pub(super) problem: String,
+    /// Lines for the server's section of the config file, which the user must adapt.
+    pub(super) lines: Vec<String>,
 }
 
-/// Chooses the tool and fills in its arguments. The config file wins.
+/// Chooses the tool and guesses its arguments. The config file overrides both.
 pub(super) fn discover(
     tools: &[Tool],
     kind: ServerKind,
     purpose: Purpose,
     config: &ToolConfig,
 ) -> Result<Invocation, Undiscovered> {
-    let candidates = match &config.tool {
-        Some(name) => tools.iter().filter(|tool| tool.name == *name).collect(),
-        None => candidates(tools, kind, purpose),
-    };
-    let [tool] = candidates[..] else {
-        let job = if purpose == Purpose::Register {
-            "registers a tenant"
-        } else {
-            "shows that a tenant works"
-        };
-        let problem = match &config.tool {
-            Some(name) => format!("has no tool {name}"),
-            None => format!("does not reveal which tool {job}"),
-        };
-        let choices = if candidates.is_empty() { tools.iter().collect() } else { candidates };
-        let names: Vec<&str> = choices.iter().map(|tool| tool.name.as_str()).collect();
-        let line =
-            format!("  tool: {}  # one of: {}", names.first().unwrap_or(&"NAME"), names.join(", "));
-        return Err(Undiscovered { problem, lines: vec![purpose.config_key().to_owned(), line] });
-    };
-    let mut invocation = Invocation {
-        tool: tool.name.clone(),
-        arguments: Schema { root: &tool.input_schema, kind, purpose }.arguments(),
-    };
-    invocation.arguments.retain(|name, _| !config.arguments.contains_key(name));
-    let unknown: Vec<String> = invocation
-        .arguments
+    let tool = choose_tool(tools, kind, purpose, config)?;
+
+    let mut arguments = Schema { root: &tool.input_schema, kind, purpose }.arguments();
+    arguments.retain(|name, _| !config.arguments.contains_key(name));
+    let unknown: Vec<String> = arguments
         .iter()
         .filter(|(_, value)| is_incomplete(value))
         .map(|(name, _)| name.clone())
         .collect();
-    invocation.arguments.extend(config.arguments.clone());
+    arguments.extend(config.arguments.clone());
+    let invocation = Invocation { tool: tool.name.clone(), arguments };
+
     let problem = if !unknown.is_empty() {
         format!("needs a value for {} in {}", unknown.join(" and "), tool.name)
     } else if !names_tenant(&invocation.arguments) {
@@ -132,46 +128,96 @@ pub(super) fn discover(
     Err(Undiscovered { problem, lines: invocation.lines(purpose) })
 }
 
+/// Returns the tool that the config file names, or else the only one that fits the purpose.
+fn choose_tool<'a>(
+    tools: &'a [Tool],
+    kind: ServerKind,
+    purpose: Purpose,
+    config: &ToolConfig,
+) -> Result<&'a Tool, Undiscovered> {
+    let candidates: Vec<&Tool> = match &config.tool {
+        Some(name) => tools.iter().filter(|tool| tool.name == *name).collect(),
+        None => candidate_tools(tools, kind, purpose),
+    };
+    if let [tool] = candidates[..] {
+        return Ok(tool);
+    }
+
+    let job = match purpose {
+        Purpose::Register => "registers a tenant",
+        Purpose::Call => "shows that a tenant works",
+    };
+    let problem = match &config.tool {
+        Some(name) => format!("has no tool {name}"),
+        None => format!("does not reveal which tool {job}"),
+    };
+
+    let choices = if candidates.is_empty() { tools.iter().collect() } else { candidates };
+    let names: Vec<&str> = choices.iter().map(|tool| tool.name.as_str()).collect();
+    let suggestion = names.first().unwrap_or(&"NAME");
+    let line = format!("  tool: {suggestion}  # one of: {}", names.join(", "));
+    Err(Undiscovered { problem, lines: vec![purpose.config_key().to_owned(), line] })
+}
+
+/// Returns the tools that could serve the purpose.
+fn candidate_tools(tools: &[Tool], kind: ServerKind, purpose: Purpose) -> Vec<&Tool> {
+    let keywords: &[&str] = match (purpose, kind) {
+        (Purpose::Register, _) => &["register", "tenant"],
+        (Purpose::Call, ServerKind::Postgres) => &["list", "tables"],
+        (Purpose::Call, ServerKind::Minio) => &["list", "buckets"],
+        (Purpose::Call, ServerKind::PdfGenerator) => &["generate"],
+    };
+    let prefixes: &[&str] = match kind {
+        ServerKind::Postgres => &["postgres", "postgresql", "pg"],
+        ServerKind::Minio => &["minio", "s3"],
+        ServerKind::PdfGenerator => &["pdf"],
+    };
+
+    let mut candidates: Vec<&Tool> =
+        tools.iter().filter(|tool| has_all_words(&tool.name, keywords)).collect();
+    if candidates.is_empty() && purpose == Purpose::Call {
+        candidates = tools.iter().filter(|tool| can_test_a_tenant(tool, kind)).collect();
+    }
+
+    // Prefer names without extra words: `pg_list_tables` over `list_foreign_tables`.
+    let expected_words = [keywords, prefixes].concat();
+    if candidates.iter().any(|tool| has_only_words(&tool.name, &expected_words)) {
+        candidates.retain(|tool| has_only_words(&tool.name, &expected_words));
+    }
+    candidates
+}
+
+/// Whether the tool takes a tenant, needs no unknown argument, and seems to change nothing.
+fn can_test_a_tenant(tool: &Tool, kind: ServerKind) -> bool {
+    let arguments = Schema { root: &tool.input_schema, kind, purpose: Purpose::Call }.arguments();
+    let is_complete = !arguments.values().any(is_incomplete);
+    let is_harmless = !has_any_word(&tool.name, &MUTATING_WORDS);
+    names_tenant(&arguments) && is_complete && is_harmless
+}
+
+fn has_any_word(name: &str, wanted: &[&str]) -> bool {
+    words(name).iter().any(|word| wanted.contains(&word.as_str()))
+}
+
+fn has_all_words(name: &str, wanted: &[&str]) -> bool {
+    wanted.iter().copied().all(|word| has_any_word(name, &[word]))
+}
+
+fn has_only_words(name: &str, allowed: &[&str]) -> bool {
+    words(name).iter().all(|word| allowed.contains(&word.as_str()))
+}
+
+/// Whether an argument, or one of its fields, is `null` because its value could not be guessed.
 fn is_incomplete(value: &Value) -> bool {
     value.is_null() || value.as_object().is_some_and(|fields| fields.values().any(is_incomplete))
 }
 
+/// Whether any argument contains the placeholder for the tenant's id.
 fn names_tenant(arguments: &Map<String, Value>) -> bool {
     arguments.values().any(|value| value.to_string().contains("{tenant}"))
 }
 
-fn candidates(tools: &[Tool], kind: ServerKind, purpose: Purpose) -> Vec<&Tool> {
-    let (usual, prefixes): (&[&str], &[&str]) = match kind {
-        ServerKind::Postgres => (&["list", "tables"], &["postgres", "postgresql", "pg"]),
-        ServerKind::Minio => (&["list", "buckets"], &["minio", "s3"]),
-        ServerKind::PdfGenerator => (&["generate"], &["pdf"]),
-    };
-    let usual = if purpose == Purpose::Register { &["register", "tenant"] } else { usual };
-    let mut found: Vec<&Tool> = tools
-        .iter()
-        .filter(|tool| usual.iter().all(|word| has_word(&tool.name, &[word])))
-        .collect();
-    if found.is_empty() && purpose == Purpose::Call {
-        let can_be_called = |tool: &&Tool| {
-            let arguments = Schema { root: &tool.input_schema, kind, purpose }.arguments();
-            names_tenant(&arguments)
-                && !arguments.values().any(is_incomplete)
-                && !has_word(&tool.name, &CHANGES)
-        };
-        found = tools.iter().filter(can_be_called).collect();
-    }
-    let is_plain = |tool: &&Tool| {
-        words(&tool.name)
-            .iter()
-            .all(|word| usual.contains(&word.as_str()) || prefixes.contains(&word.as_str()))
-    };
-    if found.iter().any(is_plain) {
-        found.retain(is_plain);
-    }
-    found
-}
-
-/// The input schema of a tool.
+/// The input schema of a tool, which is a JSON Schema.
 struct Schema<'a> {
     root: &'a Value,
     kind: ServerKind,
@@ -179,123 +225,224 @@ struct Schema<'a> {
 }
 
 impl<'a> Schema<'a> {
-    /// A required argument whose meaning is unknown is `null`.
+    /// Guesses the tool's arguments. A required argument whose meaning is unknown is `null`.
     fn arguments(&self) -> Map<String, Value> {
-        self.object(self.root, 0)
+        self.guess_object(self.root, 0)
     }
 
-    /// Follows `$ref`, and takes the type out of an optional one.
+    /// Follows `$ref`, and unwraps an optional type.
     fn resolve(&self, mut schema: &'a Value) -> &'a Value {
         for _ in 0..MAX_DEPTH {
-            let referred =
-                schema["$ref"].as_str().and_then(|path| self.root.pointer(path.strip_prefix('#')?));
-            let mut alternatives = ["anyOf", "oneOf", "allOf"]
-                .into_iter()
-                .filter_map(|key| schema[key].as_array())
-                .flatten();
-            schema = referred
-                .or_else(|| alternatives.find(|one| one["type"] != "null"))
-                .unwrap_or(schema);
+            if let Some(referenced) = self.follow_reference(schema) {
+                schema = referenced;
+            } else if let Some(alternative) = first_non_null_alternative(schema) {
+                schema = alternative;
+            }
         }
         schema
     }
 
-    fn object(&self, schema: &'a Value, depth: usize) -> Map<String, Value> {
-        let schema = self.resolve(schema);
-        let properties = || schema["properties"].as_object().into_iter().flatten();
-        let has_sibling = |wanted: &[&str]| properties().any(|(name, _)| has_word(name, wanted));
-        let argument = |(name, declared): (&String, &'a Value)| {
-            let required =
-                schema["required"].as_array().is_some_and(|names| names.contains(&json!(name)));
-            let property = self.resolve(declared);
-            let value = if property["properties"].is_object() {
-                (required && depth < MAX_DEPTH).then(|| self.object(property, depth + 1).into())
-            } else {
-                self.scalar(name, property, required, &has_sibling)
-            };
-            let value = if required {
-                value.unwrap_or_else(|| property["enum"][0].clone())
-            } else {
-                value.filter(|value| *value != declared["default"])?
-            };
-            Some((name.clone(), value))
-        };
-        properties().filter_map(argument).collect()
+    fn follow_reference(&self, schema: &Value) -> Option<&'a Value> {
+        let pointer = schema["$ref"].as_str()?.strip_prefix('#')?;
+        self.root.pointer(pointer)
     }
 
-    fn scalar(
-        &self,
-        name: &str,
-        property: &Value,
-        required: bool,
-        has_sibling: &dyn Fn(&[&str]) -> bool,
-    ) -> Option<Value> {
-        const TLS: &[&str] = &["secure", "ssl", "tls", "https"];
-        let is = |kind: &str| {
-            property["type"] == kind
-                || property["type"].as_array().is_some_and(|all| all.contains(&json!(kind)))
-        };
-        let is_text = (is("string") || property["type"].is_null()) && property["enum"].is_null();
-        let words = words(name);
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let placeholder = match (words.as_slice(), self.kind) {
-            (["tenant"] | ["tenant", "id"], _) if is_text => "{tenant}",
-            (["tenant", "name"], _) if required => "{tenant}",
-            (["id" | "name"], _) if required && !has_sibling(&["tenant"]) => "{tenant}",
-            (_, ServerKind::PdfGenerator) if !required || !is_text => return None,
-            (_, ServerKind::PdfGenerator) if self.purpose == Purpose::Call => "sample",
-            ([.., last], ServerKind::PdfGenerator)
-                if usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key])
-                    .contains(last) =>
+    /// Guesses the fields of an object. An optional field is included only if the guess differs
+    /// from its default.
+    fn guess_object(&self, schema: &'a Value, depth: usize) -> Map<String, Value> {
+        let schema = self.resolve(schema);
+        let Some(properties) = schema["properties"].as_object() else { return Map::new() };
+        let required_names = schema["required"].as_array();
+
+        let mut fields = Map::new();
+        for (name, declared) in properties {
+            let argument = ToolArgument {
+                name,
+                schema: self.resolve(declared),
+                is_required: required_names.is_some_and(|names| names.contains(&json!(name))),
+                siblings: properties,
+            };
+            let guess = self.guess_value(&argument, depth);
+
+            if argument.is_required {
+                // The fallback is the first allowed value, or `null` if there is no `enum`.
+                let value = guess.unwrap_or_else(|| argument.schema["enum"][0].clone());
+                fields.insert(name.clone(), value);
+            } else if let Some(value) = guess
+                && value != declared["default"]
             {
-                "{password}"
+                fields.insert(name.clone(), value);
             }
-            (_, ServerKind::PdfGenerator) => "{text}",
-            (["schema"] | ["schema", "name"], _) if required => "public",
-            _ if self.purpose == Purpose::Call => return None,
-            _ if is("boolean") => return has_word(name, TLS).then_some(json!(false)),
-            ([.., "port"], _) => {
-                return Some(if is_text {
-                    json!(port(self.kind).to_string())
-                } else {
-                    json!(port(self.kind))
-                });
-            }
-            (["sslmode"] | ["ssl", "mode"], _) => "disable",
-            _ if !is_text => return None,
-            ([.., last], _) if usual_words(&[Kind::Password, Kind::Secret]).contains(last) => {
-                "{password}"
-            }
-            ([.., "secret", "key"] | [.., "secret", "access", "key"], _) => "{password}",
-            (
-                [.., "user" | "username"]
-                | [.., "user", "name"]
-                | [.., "access", "key"]
-                | [.., "access", "key", "id"],
-                _,
-            ) => "{user}",
-            ([.., "database" | "db" | "dbname"] | [.., "database" | "db", "name"], _) => {
-                "{database}"
-            }
-            ([.., "host" | "hostname"], ServerKind::Postgres) => "{host}",
-            ([.., "host" | "hostname" | "endpoint"] | ["end", "point"], _)
-                if has_sibling(&["port"]) =>
-            {
-                "{host}"
-            }
-            ([.., "endpoint"], ServerKind::Minio) if !has_sibling(TLS) => "{url}",
-            ([.., "host" | "hostname" | "endpoint" | "address"], _) => "{endpoint}",
-            ([.., "dsn" | "url" | "uri" | "conninfo"] | ["connection", "string"], _)
-                if required || !has_sibling(&["host"]) =>
-            {
-                "{url}"
-            }
-            ([.., "bucket"] | ["bucket", "name"], _) if required => "{text}",
-            (["region"] | ["region", "name"], _) if required => "us-east-1",
-            _ => return None,
-        };
-        Some(json!(placeholder))
+        }
+        fields
     }
+
+    /// Returns `None` if there is no guess for the argument.
+    fn guess_value(&self, argument: &ToolArgument<'a>, depth: usize) -> Option<Value> {
+        let is_object = argument.schema["properties"].is_object();
+        if !is_object {
+            return self.guess_scalar(argument);
+        }
+
+        if argument.is_required && depth < MAX_DEPTH {
+            Some(Value::Object(self.guess_object(argument.schema, depth + 1)))
+        } else {
+            None
+        }
+    }
+
+    /// Guesses an argument that is not an object, by the words in its name.
+    fn guess_scalar(&self, argument: &ToolArgument<'_>) -> Option<Value> {
+        let owned_words = words(argument.name);
+        let name: Vec<&str> = owned_words.iter().map(String::as_str).collect();
+
+        if is_tenant_id(argument, &name) {
+            return Some(json!("{tenant}"));
+        }
+        if self.kind == ServerKind::PdfGenerator {
+            return guess_for_documents(argument, &name, self.purpose).map(Value::from);
+        }
+        if argument.is_required && matches!(name[..], ["schema"] | ["schema", "name"]) {
+            return Some(json!("public"));
+        }
+
+        // Only the registration may tell the server how to reach the tenant's backend.
+        match self.purpose {
+            Purpose::Register => guess_connection_setting(argument, &name, self.kind),
+            Purpose::Call => None,
+        }
+    }
+}
+
+/// Returns the first schema under `anyOf`, `oneOf` or `allOf` whose type is not `null`.
+fn first_non_null_alternative(schema: &Value) -> Option<&Value> {
+    ["anyOf", "oneOf", "allOf"]
+        .into_iter()
+        .filter_map(|key| schema[key].as_array())
+        .flatten()
+        .find(|alternative| alternative["type"] != "null")
+}
+
+/// One property of an object in a tool's input schema.
+struct ToolArgument<'a> {
+    name: &'a str,
+    /// Its schema, with references resolved.
+    schema: &'a Value,
+    is_required: bool,
+    /// All properties of the same object, including this one.
+    siblings: &'a Map<String, Value>,
+}
+
+impl ToolArgument<'_> {
+    fn has_type(&self, wanted: &str) -> bool {
+        match &self.schema["type"] {
+            Value::String(name) => name == wanted,
+            Value::Array(names) => names.contains(&json!(wanted)),
+            _ => false,
+        }
+    }
+
+    /// Whether the argument accepts any string.
+    fn is_text(&self) -> bool {
+        let takes_strings = self.has_type("string") || self.schema["type"].is_null();
+        takes_strings && self.schema["enum"].is_null()
+    }
+
+    /// Whether a property of the same object has one of these words in its name.
+    fn has_sibling(&self, wanted: &[&str]) -> bool {
+        self.siblings.keys().any(|name| has_any_word(name, wanted))
+    }
+}
+
+/// Whether the argument takes the tenant's id. Here and below, `name` is the argument's name, split
+/// into words.
+fn is_tenant_id(argument: &ToolArgument<'_>, name: &[&str]) -> bool {
+    match name {
+        ["tenant"] | ["tenant", "id"] => argument.is_text(),
+        ["tenant", "name"] => argument.is_required,
+        ["id" | "name"] => argument.is_required && !argument.has_sibling(&["tenant"]),
+        _ => false,
+    }
+}
+
+/// Guesses an argument of a server that generates documents. Only required text gets a value.
+fn guess_for_documents(
+    argument: &ToolArgument<'_>,
+    name: &[&str],
+    purpose: Purpose,
+) -> Option<&'static str> {
+    if !argument.is_required || !argument.is_text() {
+        return None;
+    }
+    if purpose == Purpose::Call {
+        return Some("sample");
+    }
+
+    let secret_words = usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]);
+    match name {
+        [.., last] if secret_words.contains(last) => Some("{password}"),
+        _ => Some("{text}"),
+    }
+}
+
+/// Guesses an argument that says how to connect to a database or an object store.
+fn guess_connection_setting(
+    argument: &ToolArgument<'_>,
+    name: &[&str],
+    kind: ServerKind,
+) -> Option<Value> {
+    if argument.has_type("boolean") {
+        // The tenants' backends do not use TLS.
+        return has_any_word(argument.name, TLS_WORDS).then_some(json!(false));
+    }
+
+    match name {
+        [.., "port"] if argument.is_text() => Some(json!(port(kind).to_string())),
+        [.., "port"] => Some(json!(port(kind))),
+        ["sslmode"] | ["ssl", "mode"] => Some(json!("disable")),
+        _ if argument.is_text() => guess_connection_text(argument, name, kind).map(Value::from),
+        _ => None,
+    }
+}
+
+/// Guesses a connection setting that accepts any string.
+fn guess_connection_text(
+    argument: &ToolArgument<'_>,
+    name: &[&str],
+    kind: ServerKind,
+) -> Option<&'static str> {
+    let password_words = usual_words(&[Kind::Password, Kind::Secret]);
+    let value = match name {
+        // Credentials
+        [.., last] if password_words.contains(last) => "{password}",
+        [.., "secret", "key"] | [.., "secret", "access", "key"] => "{password}",
+        [.., "user" | "username"] | [.., "user", "name"] => "{user}",
+        [.., "access", "key"] | [.., "access", "key", "id"] => "{user}",
+
+        // The address. `{endpoint}` is `host:port`, and `{url}` also has a scheme.
+        [.., "host" | "hostname"] if kind == ServerKind::Postgres => "{host}",
+        [.., "host" | "hostname" | "endpoint"] | ["end", "point"]
+            if argument.has_sibling(&["port"]) =>
+        {
+            "{host}"
+        }
+        [.., "endpoint"] if kind == ServerKind::Minio && !argument.has_sibling(TLS_WORDS) => {
+            "{url}"
+        }
+        [.., "host" | "hostname" | "endpoint" | "address"] => "{endpoint}",
+        [.., "dsn" | "url" | "uri" | "conninfo"] | ["connection", "string"]
+            if argument.is_required || !argument.has_sibling(&["host"]) =>
+        {
+            "{url}"
+        }
+
+        // The location of the data
+        [.., "database" | "db" | "dbname"] | [.., "database" | "db", "name"] => "{database}",
+        [.., "bucket"] | ["bucket", "name"] if argument.is_required => "{text}",
+        ["region"] | ["region", "name"] if argument.is_required => "us-east-1",
+        _ => return None,
+    };
+    Some(value)
 }
 
 #[cfg(test)]
