@@ -1,4 +1,4 @@
-//! The lines about the applications of a Redis: its use, and what became of their connections.
+//! Describes the applications of a Redis: what they use it for, and whether their connections work.
 
 use crate::{
     survival::observation::{Attempt, Reach},
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const MOST_LINES: usize = 5;
 
-/// A long list is cut, unless `all` are wanted.
+/// Replaces the end of a long list with a count, unless `all` is set.
 pub(super) fn first_lines(mut lines: Vec<String>, all: bool) -> Vec<String> {
     if !all && lines.len() > MOST_LINES + 1 {
         let more = lines.split_off(MOST_LINES).len();
@@ -20,77 +20,80 @@ pub(super) fn first_lines(mut lines: Vec<String>, all: bool) -> Vec<String> {
     lines
 }
 
-/// Why writes are lost and how to keep them, where only a hint explains it and nothing says that
-/// they may be.
+/// Returns why writes are lost and how to keep them, for losses that are not allowed and that only
+/// a hint explains.
 fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
-    let (mut causes, mut advice) = (BTreeSet::new(), BTreeSet::new());
-    for worst in redis
-        .results
-        .values()
-        .map(|result| result.worst)
-        .filter(|worst| !worst.details.may_lose_data && !worst.causes.is_empty())
-    {
-        let Some(hint) = worst
-            .details
-            .findings
-            .iter()
-            .find(|finding| finding.is_hint && finding.basis == Basis::Observed)
-        else {
+    let mut causes = BTreeSet::new();
+    let mut advice = BTreeSet::new();
+    for result in redis.results.values() {
+        let worst = result.worst;
+        if worst.details.may_lose_data || worst.causes.is_empty() {
             continue;
-        };
+        }
+        let findings = &worst.details.findings;
+        let hint =
+            findings.iter().find(|finding| finding.is_hint && finding.basis == Basis::Observed);
+        let Some(hint) = hint else { continue };
+
         // The causes of an error, such as a crash, are in the same list.
-        let has_error =
-            worst.details.findings.iter().any(|finding| finding.severity == Severity::Error);
-        let of_hint = worst.causes.iter().filter(|cause| !has_error || cause.place == hint.place);
-        causes.extend(of_hint.map(|cause| format!("Writes are lost because {cause}.")));
-        advice.extend(hint.fix.as_ref().map(|fix| format!("Advice: {}", fix.text)));
+        let has_error = findings.iter().any(|finding| finding.severity == Severity::Error);
+        for cause in &worst.causes {
+            if !has_error || cause.place == hint.place {
+                causes.insert(format!("Writes are lost because {cause}."));
+            }
+        }
+        if let Some(fix) = &hint.fix {
+            advice.insert(format!("Advice: {}", fix.text));
+        }
     }
     causes.into_iter().chain(advice).collect()
 }
 
-/// Connections that fail have findings instead. A job that only forms the Cluster is no
-/// application.
+/// Returns the lines below the table of a Redis: causes of losses, its use, and its connections.
 pub(super) fn lines(redis: &Survivals<'_>) -> Vec<String> {
-    let details = || redis.results.values().map(|result| &result.details);
+    let mut lines = causes_in_hints(redis);
+
+    let purpose = redis.results.values().find_map(|result| result.details.purpose.as_ref());
+    if let Some(purpose) = purpose {
+        lines.push(format!("It is used as {purpose}."));
+    }
+
     let mut by_connection: BTreeMap<usize, Vec<&Attempt>> = BTreeMap::new();
-    details()
-        .flat_map(|details| &details.connections)
-        .filter(|attempt| !attempt.is_of_setup || attempt.result == Reach::External)
-        .for_each(|attempt| by_connection.entry(attempt.connection).or_default().push(attempt));
-    let line = |attempts: Vec<&Attempt>| {
-        let attempt = attempts.iter().max_by_key(|attempt| {
-            (attempt.result.fails(), attempt.result == Reach::Works, attempt.after_event)
-        })?;
-        let Attempt { clients, setting, address, .. } = attempt;
-        let more = if clients.len() > 1 {
-            format!(" and {} more", clients.len() - 1)
-        } else {
-            String::new()
-        };
-        let (named, reason) = (
-            format!("{setting} of {}{more}", clients.first()?),
-            attempt.reason.as_ref().map(|reason| format!(": {reason}")),
-        );
-        match attempt.result {
-            Reach::Works if reason.is_some() => Some(format!(
-                "{named} reaches {address}, with a part unknown{}.",
-                reason.unwrap_or_default()
-            )),
-            Reach::Works => Some(format!("{named} reaches {address}.")),
-            Reach::External => Some(format!("{named} is external and was not tested: {address}.")),
-            Reach::NotTried => Some(format!(
-                "{named} is unknown and was not tested{}.",
-                reason.unwrap_or_default()
-            )),
-            _ => None,
+    for attempt in redis.results.values().flat_map(|result| &result.details.connections) {
+        // A job that only forms the Cluster is not an application.
+        if !attempt.is_of_setup || attempt.result == Reach::External {
+            by_connection.entry(attempt.connection).or_default().push(attempt);
         }
+    }
+    let connections =
+        by_connection.values().filter_map(|attempts| describe_connection(attempts)).collect();
+    lines.extend(first_lines(connections, false));
+    lines
+}
+
+/// Describes a connection by the most significant of its attempts. Returns `None` if it has no
+/// client, or if it fails: then it has a finding instead.
+fn describe_connection(attempts: &[&Attempt]) -> Option<String> {
+    let attempt = attempts.iter().max_by_key(|attempt| {
+        (attempt.result.fails(), attempt.result == Reach::Works, attempt.after_event)
+    })?;
+    let Attempt { clients, setting, address, .. } = attempt;
+
+    let more =
+        if clients.len() > 1 { format!(" and {} more", clients.len() - 1) } else { String::new() };
+    let name = format!("{setting} of {}{more}", clients.first()?);
+    let reason = match &attempt.reason {
+        Some(reason) => format!(": {reason}"),
+        None => String::new(),
     };
-    let purpose = details()
-        .find_map(|details| details.purpose.as_ref())
-        .map(|purpose| format!("It is used as {purpose}."));
-    causes_in_hints(redis)
-        .into_iter()
-        .chain(purpose)
-        .chain(first_lines(by_connection.into_values().filter_map(line).collect(), false))
-        .collect()
+
+    match attempt.result {
+        Reach::Works if attempt.reason.is_some() => {
+            Some(format!("{name} reaches {address}, with a part unknown{reason}."))
+        }
+        Reach::Works => Some(format!("{name} reaches {address}.")),
+        Reach::External => Some(format!("{name} is external and was not tested: {address}.")),
+        Reach::NotTried => Some(format!("{name} is unknown and was not tested{reason}.")),
+        _ => None,
+    }
 }

@@ -1,84 +1,96 @@
-//! The measurements of an event at a limit, as lines below its row.
+//! Describes the measurements of an event that drives Redis to a limit, such as full memory or a
+//! full volume. The lines appear below the event's row in the report.
 
 use crate::{
     survival::{
         capacity::{size, time},
         events::Fills,
     },
-    verdicts::survival::{Capacity, Event, Probe, WhenFull},
+    verdicts::survival::{Capacity, Event, WhenFull},
 };
 
+/// Returns a line for each thing that was measured.
 pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
     let data = size(capacity.full_bytes());
-    let own = match event.traits().fills {
-        Some(Fills::Memory) => vec![when_full(capacity, "when it is full"), memory(capacity)],
-        Some(Fills::Volume) => vec![
-            Some(claim(capacity, &data)),
-            when_full(capacity, "on a full volume"),
-            probes(capacity, "meanwhile"),
-        ],
-        Some(Fills::DataSet) => {
-            let save = capacity.save_cpu_ms.zip(capacity.grace_ms);
-            vec![
-                save.map(|(cpu, grace)| {
-                    format!(
-                        "saving {data} takes {} of CPU time; the grace period is {}",
-                        time(cpu),
-                        time(grace)
-                    )
-                }),
-                capacity
-                    .load_cpu_ms
-                    .map(|cpu| format!("loading {data} takes {} of CPU time", time(cpu))),
-                probes(capacity, "while it loads"),
-            ]
+    let mut lines = Vec::new();
+    match event.traits().fills {
+        Some(Fills::Memory) => {
+            lines.extend(when_full(capacity, "when it is full"));
+            lines.extend(memory(capacity));
         }
-        None => vec![capacity.dropped_bytes.map(|bytes| {
-            if bytes == 0 {
-                "everything had been synced".into()
-            } else {
-                format!("{} had not been synced", size(bytes))
+        Some(Fills::Volume) => {
+            lines.push(claim(capacity, &data));
+            lines.extend(when_full(capacity, "on a full volume"));
+            lines.extend(probes(capacity, "meanwhile"));
+        }
+        Some(Fills::DataSet) => {
+            if let (Some(cpu), Some(grace)) = (capacity.save_cpu_ms, capacity.grace_ms) {
+                lines.push(format!(
+                    "saving {data} takes {} of CPU time; the grace period is {}",
+                    time(cpu),
+                    time(grace)
+                ));
             }
-        })],
-    };
-    let sample = capacity.predicted_for_bytes.map(|_| {
-        format!(
-            "predicted from a sample of {}: {data} exceeds --data-budget",
-            size(capacity.data_bytes)
-        )
-    });
-    own.into_iter().chain([sample]).flatten().collect()
+            if let Some(cpu) = capacity.load_cpu_ms {
+                lines.push(format!("loading {data} takes {} of CPU time", time(cpu)));
+            }
+            lines.extend(probes(capacity, "while it loads"));
+        }
+        None => match capacity.dropped_bytes {
+            Some(0) => lines.push("everything had been synced".to_owned()),
+            Some(bytes) => lines.push(format!("{} had not been synced", size(bytes))),
+            None => {}
+        },
+    }
+
+    if capacity.predicted_for_bytes.is_some() {
+        let sample = size(capacity.data_bytes);
+        lines.push(format!("predicted from a sample of {sample}: {data} exceeds --data-budget"));
+    }
+    lines
 }
 
+/// Describes how Redis behaves at the limit, or returns `None` if that is unknown.
 fn when_full(capacity: &Capacity, when: &str) -> Option<String> {
-    let code =
-        capacity.reply.as_deref().and_then(|reply| reply.split(' ').next()).unwrap_or("an error");
-    let end = capacity.exit.as_ref().map(|(_, code)| {
-        if capacity.is_oom_killed() { "is OOM-killed".into() } else { format!("exits with {code}") }
-    });
-    let first = match capacity.when_full? {
-        WhenFull::Evicts => Some("evicts keys".into()),
-        WhenFull::Refuses => Some(format!("refuses writes with {code}")),
-        WhenFull::Continues => Some("accepts writes that it cannot save".into()),
-        WhenFull::Ends => end.is_none().then(|| "ends".into()),
-    };
-    Some(format!(
-        "{when}, Redis {}",
-        first.into_iter().chain(end).collect::<Vec<String>>().join(", then ")
-    ))
+    let mut actions: Vec<String> = Vec::new();
+    match capacity.when_full? {
+        WhenFull::Evicts => actions.push("evicts keys".into()),
+        WhenFull::Refuses => {
+            let code = capacity.reply.as_deref().and_then(|reply| reply.split(' ').next());
+            actions.push(format!("refuses writes with {}", code.unwrap_or("an error")));
+        }
+        WhenFull::Continues => actions.push("accepts writes that it cannot save".into()),
+        WhenFull::Ends if capacity.exit.is_none() => actions.push("ends".into()),
+        // The exit is described below.
+        WhenFull::Ends => {}
+    }
+
+    if let Some((_, code)) = &capacity.exit {
+        if capacity.is_oom_killed() {
+            actions.push("is OOM-killed".into());
+        } else {
+            actions.push(format!("exits with {code}"));
+        }
+    }
+    Some(format!("{when}, Redis {}", actions.join(", then ")))
 }
 
+/// Describes the peak memory use, or returns `None` if it was not measured.
 fn memory(capacity: &Capacity) -> Option<String> {
+    let peak = size(capacity.peak_memory_bytes?);
     let at_least = if capacity.exit.is_some() { "at least " } else { "" };
-    let limit =
-        capacity.memory_limit_bytes.map(|bytes| format!(" of {}", size(bytes))).unwrap_or_default();
-    let save = capacity
-        .writes_during_save
-        .map(|writes| format!("; {writes} writes during the save, up to 1,000/s"))
-        .unwrap_or_default();
-    Some(format!("peak memory {at_least}{}{limit}{save}", size(capacity.peak_memory_bytes?)))
+    let limit = match capacity.memory_limit_bytes {
+        Some(bytes) => format!(" of {}", size(bytes)),
+        None => String::new(),
+    };
+    let save = match capacity.writes_during_save {
+        Some(writes) => format!("; {writes} writes during the save, up to 1,000/s"),
+        None => String::new(),
+    };
+    Some(format!("peak memory {at_least}{peak}{limit}{save}"))
 }
 
+/// Says whether `data`, a formatted size, fits the PersistentVolumeClaim.
 fn claim(capacity: &Capacity, data: &str) -> String {
     match (capacity.claim_bytes, capacity.peak_disk_bytes) {
         (Some(claim), Some(peak)) => {
@@ -91,14 +103,18 @@ fn claim(capacity: &Capacity, data: &str) -> String {
     }
 }
 
+/// Says which probes pass, or returns `None` if no probe's result is known.
 fn probes(capacity: &Capacity, when: &str) -> Option<String> {
-    let known = |probe: &Probe| {
-        Some(format!("the {} probe {}", probe.kind, if probe.passes? { "passes" } else { "fails" }))
-    };
-    capacity
-        .probes
-        .iter()
-        .filter_map(known)
-        .reduce(|all, next| format!("{all}, {next}"))
-        .map(|all| format!("{when}, {all}"))
+    let mut results = Vec::new();
+    for probe in &capacity.probes {
+        if let Some(passes) = probe.passes {
+            let result = if passes { "passes" } else { "fails" };
+            results.push(format!("the {} probe {result}", probe.kind));
+        }
+    }
+
+    if results.is_empty() {
+        return None;
+    }
+    Some(format!("{when}, {}", results.join(", ")))
 }

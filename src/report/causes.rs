@@ -1,5 +1,5 @@
-//! What did not hold, by its cause: each is reported once, however many guarantees it breaks. It
-//! renders nothing.
+//! Groups the scenarios that did not pass by their cause, so that each cause is reported once,
+//! however many guarantees it breaks. This module renders nothing.
 
 use super::{
     mark::Mark,
@@ -10,27 +10,29 @@ use crate::verdicts::{
 };
 pub(super) use crate::verdicts::{Key, step_and_message, without_names};
 
-/// Most ids that stand for a cause.
+/// The number of ids that a shortened list of guarantees names.
 const NAMED: usize = 3;
 
-/// A cause with everything that it keeps from being held.
+/// One cause for which scenarios did not pass, with the guarantees that it concerns.
 #[derive(Debug)]
 pub(super) struct Reason<'g, 'v> {
-    /// What became of its scenarios.
+    /// The outcome of its scenarios.
     pub(super) standing: Standing,
     /// In the order of the run, each once.
     pub(super) guarantees: Vec<&'g Guarantee<'v>>,
-    /// Those that it only kept from being tried. If it violates none, `guarantees` has these too.
+    /// The guarantees that it only kept from being tested. If it violates none, `guarantees` has
+    /// these too.
     pub(super) blocked: Vec<&'g Guarantee<'v>>,
-    /// The first scenario, which speaks for the others.
+    /// The first scenario, which represents the others.
     pub(super) scenario: &'v ScenarioResult,
 }
 
-/// The guarantees in the order of their ids. Those of a system, and those of a feature, stay
-/// together.
+/// Returns the guarantees sorted by id, keeping those of a system and of a feature together.
 pub(super) fn in_order(verdict: &Verdict) -> Vec<Guarantee<'_>> {
     let mut guarantees = verdict.guarantees();
     let systems: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.system).collect();
+
+    // The sorts are stable, so the last one decides first: by system, then feature, then id.
     guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
     let features: Vec<(&str, &str)> =
         guarantees.iter().map(|guarantee| (guarantee.system, guarantee.feature)).collect();
@@ -43,27 +45,34 @@ pub(super) fn in_order(verdict: &Verdict) -> Vec<Guarantee<'_>> {
     guarantees
 }
 
-/// Every cause, in the order of the guarantees.
+/// Returns every cause, in the order of the guarantees.
 pub(super) fn reasons<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Vec<Reason<'g, 'v>> {
     let mut reasons: Vec<Reason<'g, 'v>> = Vec::new();
     for guarantee in guarantees {
-        for &scenario in
-            guarantee.scenarios.iter().filter(|scenario| scenario.outcome != Outcome::Passed)
-        {
-            match reasons.iter_mut().find(|reason| reason.is_of(scenario)) {
-                Some(known)
-                    if std::ptr::eq(known.guarantees[known.guarantees.len() - 1], guarantee) => {}
-                Some(known) => known.guarantees.push(guarantee),
-                None => reasons.push(Reason {
+        for &scenario in &guarantee.scenarios {
+            if scenario.outcome == Outcome::Passed {
+                continue;
+            }
+            if let Some(known) = reasons.iter_mut().find(|reason| reason.is_of(scenario)) {
+                let is_listed =
+                    known.guarantees.last().is_some_and(|last| std::ptr::eq(*last, guarantee));
+                if !is_listed {
+                    known.guarantees.push(guarantee);
+                }
+            } else {
+                reasons.push(Reason {
                     standing: scenario.outcome.standing(),
                     guarantees: vec![guarantee],
                     blocked: Vec::new(),
                     scenario,
-                }),
+                });
             }
         }
     }
-    reasons.iter_mut().for_each(Reason::separate_blocked);
+
+    for reason in &mut reasons {
+        reason.separate_blocked();
+    }
     reasons
 }
 
@@ -78,17 +87,25 @@ impl Reason<'_, '_> {
         ids(&self.guarantees)
     }
 
+    /// Moves the guarantees that are only blocked to `blocked`. If a guarantee is violated, its
+    /// scenario becomes the one that represents the cause.
     fn separate_blocked(&mut self) {
-        let first = self.scenario;
-        let violates =
-            |scenario: &&ScenarioResult| !scenario.is_blocked() && scenario.ends_like(first);
-        let violated: Vec<_>;
-        (violated, self.blocked) =
-            self.guarantees.iter().partition(|guarantee| guarantee.scenarios.iter().any(violates));
-        if let Some(scenario) =
-            violated.iter().flat_map(|guarantee| guarantee.scenarios.iter().copied()).find(violates)
-        {
-            (self.guarantees, self.scenario) = (violated, scenario);
+        let mut violated = Vec::new();
+        let mut first_violation = None;
+        for &guarantee in &self.guarantees {
+            let mut scenarios = guarantee.scenarios.iter().copied();
+            match scenarios.find(|scenario| !scenario.is_blocked() && self.is_of(scenario)) {
+                Some(scenario) => {
+                    violated.push(guarantee);
+                    first_violation = first_violation.or(Some(scenario));
+                }
+                None => self.blocked.push(guarantee),
+            }
+        }
+
+        if let Some(scenario) = first_violation {
+            self.guarantees = violated;
+            self.scenario = scenario;
         }
     }
 
@@ -101,16 +118,17 @@ impl Reason<'_, '_> {
         }
     }
 
-    /// The first line and the others, if a scenario was skipped with lines for the config file.
+    /// If the scenario was skipped with suggested lines for the config file, returns the first line
+    /// of its message and those lines.
     pub(super) fn snippet(&self) -> Option<(&str, &str)> {
-        let (first, rest) = reason_of(self.scenario)
-            .trim_end()
-            .split_once('\n')
-            .filter(|_| self.standing == Standing::Undecided)?;
+        if self.standing != Standing::Undecided {
+            return None;
+        }
+        let (first, rest) = reason_of(self.scenario).trim_end().split_once('\n')?;
         Some((first, rest.trim_start_matches('\n')))
     }
 
-    /// Why, without what has a row of its own.
+    /// Returns the cause alone, without the details that have rows of their own.
     pub(super) fn text(&self) -> String {
         harmless(reason_of(self.scenario))
     }
@@ -119,7 +137,7 @@ impl Reason<'_, '_> {
 /// `HA-2, HA-3, HA-4 and 19 more`.
 pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
     let ids = sorted_ids(guarantees);
-    // One more takes no more room than to say so.
+    // One more id is no longer than "and 1 more".
     if ids.len() <= NAMED + 1 {
         ids.join(", ")
     } else {
@@ -127,7 +145,7 @@ pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
     }
 }
 
-/// Why a scenario did not hold, as short as it is known.
+/// Returns why a scenario did not pass: its cause if that is known, or else the step's message.
 pub(super) fn reason_of(scenario: &ScenarioResult) -> &str {
     match &scenario.cause {
         Some(Cause { text, .. }) => text,
@@ -140,7 +158,7 @@ pub(super) fn sign(standing: Standing) -> (&'static str, Paint) {
     Mark::of_standing(standing).symbol()
 }
 
-/// The one word for what became of something.
+/// Returns the word for a standing, such as `violated`.
 pub(super) fn word(standing: Standing) -> &'static str {
     Mark::of_standing(standing).word()
 }

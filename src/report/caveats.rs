@@ -1,5 +1,5 @@
-//! What a green verdict does not say by itself: retries, refuted claims of a document, and the use
-//! of our example servers. It renders nothing.
+//! Collects the caveats of a passing verdict: assumptions, retries, refuted claims of a document,
+//! and the use of our example servers. This module renders nothing.
 
 use crate::verdicts::{DEPARTS, Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,90 +7,107 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Sentences with the guarantees that they are about.
 type Lines<'g, 'v> = Vec<(Vec<&'g Guarantee<'v>>, &'v str)>;
 
-/// The sections that have lines, each with its title.
+/// Returns the sections that have lines, each with its title.
 pub(super) fn sections<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
 ) -> impl Iterator<Item = (&'static str, Lines<'g, 'v>)> {
-    let (mut refuted, mut servers) = (Lines::new(), BTreeMap::<&str, Vec<_>>::new());
-    for guarantee in guarantees {
-        let scenarios = || guarantee.scenarios.iter().copied();
-        let claims: BTreeSet<&str> = scenarios()
-            .flat_map(|scenario| &scenario.notes)
-            .filter_map(|note| note.strip_prefix(REFUTED))
-            .collect();
-        refuted.extend(claims.into_iter().map(|claim| (vec![guarantee], claim)));
-        let decided = scenarios().filter(|scenario| {
-            matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. })
-        });
-        for server in decided.flat_map(|scenario| &scenario.fixtures).collect::<BTreeSet<_>>() {
-            servers.entry(server).or_default().push(guarantee);
-        }
-    }
-    // It is the backend of a test tenant, and replaces none of the user's images.
-    servers.remove("object-store");
-    let servers = servers.into_iter().map(|(server, guarantees)| (guarantees, server)).collect();
     [
         ("Not asked", by_sentence(guarantees, |scenario| scenario.not_asked().collect())),
         ("Assumed", by_sentence(guarantees, |scenario| scenario.helps().collect())),
-        (
-            "Retried: the first attempt gave no verdict",
-            by_sentence(guarantees, |scenario| Vec::from_iter(scenario.retried.as_deref())),
-        ),
-        ("Where the document is wrong", refuted),
+        ("Retried: the first attempt gave no verdict", by_sentence(guarantees, retry_reasons)),
+        ("Where the document is wrong", refuted_claims(guarantees)),
         ("Where our example departs from its document", by_sentence(guarantees, departures)),
-        ("Tested with our example servers, not with your images", servers),
+        (
+            "Tested with our example servers, not with your images",
+            by_sentence(guarantees, example_servers),
+        ),
     ]
     .into_iter()
     .filter(|(_, lines)| !lines.is_empty())
 }
 
+fn retry_reasons(scenario: &ScenarioResult) -> Vec<&str> {
+    Vec::from_iter(scenario.retried.as_deref())
+}
+
+/// Returns the claims of documents that scenarios refuted, in the order of the guarantees.
+fn refuted_claims<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Lines<'g, 'v> {
+    let mut lines = Lines::new();
+    for guarantee in guarantees {
+        let notes = guarantee.scenarios.iter().copied().flat_map(|scenario| &scenario.notes);
+        let claims: BTreeSet<&str> = notes.filter_map(|note| note.strip_prefix(REFUTED)).collect();
+        for claim in claims {
+            lines.push((vec![guarantee], claim));
+        }
+    }
+    lines
+}
+
+/// Returns the example servers that replaced the user's images, if the scenario passed or failed.
+fn example_servers(scenario: &ScenarioResult) -> Vec<&str> {
+    if !matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }) {
+        return Vec::new();
+    }
+    let fixtures = scenario.fixtures.iter().map(String::as_str);
+    // The object store is the backend of a test tenant, and replaces none of the user's images.
+    fixtures.filter(|name| *name != "object-store").collect()
+}
+
+/// Returns the notes on where our example departs from its document.
 pub(super) fn departures(scenario: &ScenarioResult) -> Vec<&str> {
     scenario.notes.iter().filter_map(|note| note.strip_prefix(DEPARTS)).collect()
 }
 
-/// The records that no other section has, for a verbose report.
+/// Returns the section of a verbose report for assumptions that are in no other section and in no
+/// remark, or `None` if there are none.
 pub(super) fn other_records<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
     remarks: &[String],
 ) -> Option<(&'static str, Lines<'g, 'v>)> {
     let mut lines = by_sentence(guarantees, unnamed_records);
     lines.retain(|(_, text)| remarks.iter().all(|remark| remark != text));
-    (!lines.is_empty()).then_some(("Other differences from production", lines))
+    if lines.is_empty() {
+        return None;
+    }
+    Some(("Other differences from production", lines))
 }
 
+/// Returns the assumptions that neither "Assumed" nor "Not asked" lists.
 fn unnamed_records(scenario: &ScenarioResult) -> Vec<&str> {
+    let listed: Vec<&str> = scenario.helps().chain(scenario.not_asked()).collect();
     let texts = scenario.assumed.iter().map(|record| record.text.as_str());
-    texts
-        .filter(|text| scenario.helps().chain(scenario.not_asked()).all(|named| named != *text))
-        .collect()
+    texts.filter(|text| !listed.contains(text)).collect()
 }
 
+/// Returns each distinct sentence, sorted, with the guarantees whose scenarios have it.
 fn by_sentence<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
     sentences: fn(&ScenarioResult) -> Vec<&str>,
 ) -> Lines<'g, 'v> {
-    let mut all = BTreeMap::<&str, Vec<_>>::new();
+    let mut grouped = BTreeMap::<&str, Vec<_>>::new();
     for guarantee in guarantees {
-        for sentence in
-            guarantee.scenarios.iter().copied().flat_map(sentences).collect::<BTreeSet<_>>()
-        {
-            all.entry(sentence).or_default().push(guarantee);
+        let distinct: BTreeSet<&str> =
+            guarantee.scenarios.iter().copied().flat_map(sentences).collect();
+        for sentence in distinct {
+            grouped.entry(sentence).or_default().push(guarantee);
         }
     }
-    all.into_iter().map(|(sentence, guarantees)| (guarantees, sentence)).collect()
+    grouped.into_iter().map(|(sentence, guarantees)| (guarantees, sentence)).collect()
 }
 
-/// The log of a scenario in formats that list tests: its retry, measurements, findings and notes.
+/// Returns a scenario's log for formats that list tests: its retry, limits, measurements, findings
+/// and notes.
 pub(super) fn log(verdict: &Verdict, scenario: &ScenarioResult) -> Vec<String> {
-    let retried = scenario.retried.iter().map(|why| format!("retried: {why}"));
-    let measured = scenario.survival.as_deref().into_iter().flat_map(super::survival::details);
-    let findings = verdict.findings_of(scenario);
-    let limits =
-        scenario.qualifier_phrases().into_iter().chain(scenario.not_asked().map(str::to_owned));
-    retried
-        .chain(limits)
-        .chain(measured)
-        .chain(findings.iter().map(ToString::to_string))
-        .chain(scenario.notes.iter().cloned())
-        .collect()
+    let mut lines = Vec::new();
+    if let Some(why) = &scenario.retried {
+        lines.push(format!("retried: {why}"));
+    }
+    lines.extend(scenario.qualifier_phrases());
+    lines.extend(scenario.not_asked().map(str::to_owned));
+    if let Some(survival) = scenario.survival.as_deref() {
+        lines.extend(super::survival::details(survival));
+    }
+    lines.extend(verdict.findings_of(scenario).iter().map(ToString::to_string));
+    lines.extend(scenario.notes.iter().cloned());
+    lines
 }

@@ -11,22 +11,35 @@ pub(super) fn summary(document: &Markdown) -> String {
     format!("{}, {uncovered} without a guarantee", plural(document.sections.len(), "section"))
 }
 
-/// One line for each document.
-pub(super) fn remarks(all: &[Coverage]) -> impl Iterator<Item = String> {
-    all.iter()
+/// Returns a summary line for each document.
+pub(super) fn remarks(coverages: &[Coverage]) -> impl Iterator<Item = String> {
+    coverages
+        .iter()
         .flat_map(|coverage| &coverage.documents)
         .map(|document| format!("{}: {}", document.path.display(), summary(document)))
 }
 
-pub(super) fn json(all: &[Coverage]) -> Value {
-    let of_document = |system: &str, document: &Markdown| {
-        let section = |(index, Section { heading, place, guarantees, .. }): (usize, &Section)| json!({"heading": heading, "line": place.line, "guarantees": guarantees, "uncovered": document.is_uncovered(index)});
-        let sections: Value = document.sections.iter().enumerate().map(section).collect();
-        json!({"system": system, "file": document.path.to_string_lossy(), "sections": sections})
-    };
-    all.iter()
-        .flat_map(|coverage| {
-            coverage.documents.iter().map(|document| of_document(&coverage.system, document))
-        })
-        .collect()
+/// Returns an array with an entry for each document of each system.
+pub(super) fn json(coverages: &[Coverage]) -> Value {
+    let mut documents = Vec::new();
+    for coverage in coverages {
+        for document in &coverage.documents {
+            documents.push(document_json(&coverage.system, document));
+        }
+    }
+    Value::Array(documents)
+}
+
+fn document_json(system: &str, document: &Markdown) -> Value {
+    let mut sections = Vec::new();
+    for (index, Section { heading, place, guarantees, .. }) in document.sections.iter().enumerate()
+    {
+        sections.push(json!({
+            "heading": heading,
+            "line": place.line,
+            "guarantees": guarantees,
+            "uncovered": document.is_uncovered(index),
+        }));
+    }
+    json!({"system": system, "file": document.path.to_string_lossy(), "sections": sections})
 }

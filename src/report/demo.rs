@@ -1,9 +1,9 @@
-//! Shows a run to people who do not read YAML: what is guaranteed, what is being broken, what
-//! clients see of it, and what came out.
+//! Narrates a run of `demo` for viewers who do not read YAML: the guarantee, the fault, its effect
+//! on clients, and the result.
 
 use super::{
     Event, Screen, Style,
-    causes::{reason_of as because, sign},
+    causes::{reason_of, sign},
     caveats::departures,
     effects,
     pulls::Pulls,
@@ -23,7 +23,8 @@ const WORDS: [(&str, &str); 18] = [
     ("clients", "The clients are test programs that write to Redis."),
     (
         "sentinel",
-        "A Sentinel watches the Redis servers, and makes another one master when the master fails.",
+        "A Sentinel watches the Redis servers, and makes another one master when the master \
+         fails.",
     ),
     ("master", "The master is the one Redis that takes writes."),
     ("failover", "In a failover, another Redis becomes master."),
@@ -43,84 +44,92 @@ const WORDS: [(&str, &str); 18] = [
     ("dispatcher", "The dispatcher is the application that runs jobs."),
     ("node", "A node is one machine of the cluster."),
 ];
-/// So many bars show what clients write.
+/// The number of bars in the chart of the clients' writes.
 const BARS: usize = 32;
-/// The time of one bar.
+/// The time that one bar covers.
 const BAR: Duration = Duration::from_millis(250);
+const BARS_PER_SECOND: usize = 4;
+/// The width of the frame if that of the terminal is unknown.
+const DEFAULT_WIDTH: usize = 80;
 
-/// What is known of the scene that goes on.
+/// The progress display of a demo, which explains each step in plain words.
 pub struct Narrator {
     style: Style,
-    /// Of the words that may need one, those that were explained.
-    shown: Vec<&'static str>,
-    /// Whether the step breaks something.
-    breaks: bool,
-    next_breaks: bool,
+    /// The entries of [`WORDS`] that have been explained.
+    explained: Vec<&'static str>,
+    /// Whether the current step injects a fault.
+    step_is_fault: bool,
+    next_step_is_fault: bool,
+    /// The text and start time of the current step.
     step: Option<(String, Instant)>,
     clients: Clients,
     pulls: Pulls,
 }
 
-/// What clients see.
+/// The recent writes of the test clients.
 #[derive(Default)]
 struct Clients {
-    /// Acknowledged writes in the time of each bar, and when the last one began.
+    /// The acknowledged writes in each interval of the chart, oldest first.
     bars: VecDeque<u64>,
+    /// When the interval of the last bar began.
     began: Option<Instant>,
-    /// Acknowledged and failed writes.
-    known: (u64, u64),
-    /// Nothing comes through.
-    without: bool,
+    /// The total of acknowledged writes.
+    acknowledged: u64,
+    /// The total of failed writes.
+    failed: u64,
+    /// Whether writes have failed and none has succeeded since.
+    in_outage: bool,
 }
 
 impl Narrator {
-    /// Nothing was shown yet.
+    /// Creates a narrator that has explained no word yet.
     #[must_use]
     pub fn new(style: Style) -> Self {
         Self {
             style,
-            shown: Vec::new(),
-            breaks: false,
-            next_breaks: false,
+            explained: Vec::new(),
+            step_is_fault: false,
+            next_step_is_fault: false,
             step: None,
             clients: Clients::default(),
             pulls: Pulls::default(),
         }
     }
 
-    /// What the words of a text mean, where they are new.
+    /// Returns the explanations of those words in `text` that have not been explained yet.
     fn explain(&mut self, indent: &str, text: &str) -> Vec<String> {
         let text = text.to_lowercase();
         let mut lines = Vec::new();
         for (word, meaning) in WORDS {
-            if text.contains(word) && !self.shown.contains(&word) {
-                self.shown.push(word);
+            if text.contains(word) && !self.explained.contains(&word) {
+                self.explained.push(word);
                 lines.extend(self.style.paragraph(indent, Some(Paint::Quiet), meaning));
             }
         }
         lines
     }
 
-    /// The step that went on has ended.
-    fn done(&mut self, standing: Standing, now: Instant) -> Vec<String> {
+    /// Ends the current step, and returns its lines.
+    fn finish_step(&mut self, standing: Standing, now: Instant) -> Vec<String> {
         let Some((text, since)) = self.step.take() else { return Vec::new() };
-        // What was broken was shown when it began.
-        if self.breaks && standing == Standing::Holds {
+        // A fault was already shown when its step began.
+        if self.step_is_fault && standing == Standing::Holds {
             return Vec::new();
         }
+
         let (sign, paint) = sign(standing);
-        let took = self.style.paint(Paint::Quiet, seconds(now.saturating_duration_since(since)));
-        let mut lines =
-            self.style.paragraph(&format!("  {} ", self.style.paint(paint, sign)), None, &text);
+        let start = format!("  {} ", self.style.paint(paint, sign));
+        let mut lines = self.style.paragraph(&start, None, &text);
+
         // The time is left out where it does not fit.
-        if let Some(last) = lines.last_mut()
-            && self
-                .style
-                .width
-                .is_none_or(|width| Style::columns(last) + 2 + Style::columns(&took) <= width)
-        {
-            *last = format!("{last}  {took}");
+        let took = self.style.paint(Paint::Quiet, seconds(now.saturating_duration_since(since)));
+        if let Some(last) = lines.last_mut() {
+            let needed = Style::columns(last) + 2 + Style::columns(&took);
+            if self.style.width.is_none_or(|width| needed <= width) {
+                *last = format!("{last}  {took}");
+            }
         }
+
         lines.extend(self.explain("      ", &text));
         lines
     }
@@ -132,84 +141,80 @@ impl Narrator {
         Some(*since + last.took)
     }
 
-    fn begun(&mut self, text: &str, now: Instant) -> Vec<String> {
+    /// Starts a step. Only a fault gets its lines at once; other steps get them when they end.
+    fn start_step(&mut self, text: &str, now: Instant) -> Vec<String> {
         let words = harmless(text.split_once(' ').map_or(text, |(_keyword, words)| words));
-        self.breaks = std::mem::take(&mut self.next_breaks);
+        self.step_is_fault = std::mem::take(&mut self.next_step_is_fault);
         self.step = Some((words.clone(), now));
-        if !self.breaks {
+        if !self.step_is_fault {
             return Vec::new();
         }
+
         let start = format!("  {} ", self.style.paint(Paint::Bad, "▼ Broken on purpose:"));
-        [self.style.paragraph(&start, Some(Paint::Strong), &words), self.explain("      ", &words)]
-            .concat()
+        let mut lines = self.style.paragraph(&start, Some(Paint::Strong), &words);
+        lines.extend(self.explain("      ", &words));
+        lines
     }
 
-    fn opened(&mut self, title: &str, promise: &str) -> Vec<String> {
+    /// Returns the lines that introduce a scene: its title and its guarantee.
+    fn introduce_scene(&mut self, title: &str, guarantee: &str) -> Vec<String> {
+        let label = self.style.paint(Paint::Quiet, "The guarantee: ");
         let mut lines = vec![String::new()];
         lines.extend(self.style.paragraph("", Some(Paint::Quiet), title));
-        lines.extend(self.style.paragraph(
-            &self.style.paint(Paint::Quiet, "The guarantee: "),
-            Some(Paint::Strong),
-            promise,
-        ));
-        lines.extend(self.explain("  ", promise));
+        lines.extend(self.style.paragraph(&label, Some(Paint::Strong), guarantee));
+        lines.extend(self.explain("  ", guarantee));
         lines.push(String::new());
         lines
     }
 
-    fn came_out(&self, result: &ScenarioResult) -> Vec<String> {
+    /// Returns the lines that close a scene: its history, outcome, measurements and findings.
+    fn describe_result(&self, result: &ScenarioResult) -> Vec<String> {
         let mut lines = vec![String::new()];
         if let Some(history) = &result.history {
-            lines.extend(self.what_happened(history));
+            lines.extend(self.describe_history(history));
         }
 
         let (paint, text) = conclusion(result, &self.style);
         lines.extend(self.style.paragraph("  ", paint, &text));
-        let measured = result.survival.as_deref().into_iter().flat_map(details);
-        for text in measured.chain(result.findings().iter().map(ToString::to_string)) {
-            lines.extend(self.style.paragraph("    ", None, &harmless(&text)));
+
+        if let Some(survival) = result.survival.as_deref() {
+            for text in details(survival) {
+                lines.extend(self.style.paragraph("    ", None, &harmless(&text)));
+            }
         }
-        for text in departures(result) {
-            lines.extend(self.style.paragraph(
-                "  ",
-                Some(Paint::Quiet),
-                &format!("In our example, {}", harmless(text)),
-            ));
+        for finding in result.findings() {
+            lines.extend(self.style.paragraph("    ", None, &harmless(&finding.to_string())));
+        }
+        for departure in departures(result) {
+            let text = format!("In our example, {}", harmless(departure));
+            lines.extend(self.style.paragraph("  ", Some(Paint::Quiet), &text));
         }
         lines
     }
 
-    /// The events with their times, then their effects.
-    fn what_happened(&self, history: &History) -> Vec<String> {
-        let mut lines = self.style.paragraph(
-            "  ",
-            None,
-            "What happened, timed from the first fault (a step is timed from its start):",
-        );
+    /// Lists the events with their times, then their effects, then the contents before and after.
+    fn describe_history(&self, history: &History) -> Vec<String> {
+        let heading = "What happened, timed from the first fault (a step is timed from its start):";
+        let mut lines = self.style.paragraph("  ", None, heading);
         for event in &history.events {
-            let time = self
-                .style
-                .paint(Paint::Quiet, format!("  {:>8}  ", effects::since_fault(history, event.at)));
-            lines.extend(self.style.paragraph(&time, None, &harmless(&event.what)));
+            let time = effects::since_fault(history, event.at);
+            let label = self.style.paint(Paint::Quiet, format!("  {time:>8}  "));
+            lines.extend(self.style.paragraph(&label, None, &harmless(&event.what)));
         }
+
         for effect in effects::all(history) {
-            lines.extend(self.style.paragraph(
-                "  ",
-                Some(Paint::Strong),
-                &format!("{}.", first_large(&harmless(&effect))),
-            ));
+            let sentence = format!("{}.", first_large(&harmless(&effect)));
+            lines.extend(self.style.paragraph("  ", Some(Paint::Strong), &sentence));
         }
+
         for contents in &history.contents {
             for (when, names) in [("before", &contents.before), ("after", &contents.after)] {
                 let names: Vec<&str> = names.iter().map(String::as_str).collect();
                 let names =
                     if names.is_empty() { "none".to_owned() } else { harmless(&names.join(" ")) };
                 let start = format!("    {}, {when}:", harmless(&contents.holder));
-                lines.extend(self.style.paragraph(
-                    &self.style.paint(Paint::Quiet, format!("{start:<36} ")),
-                    None,
-                    &names,
-                ));
+                let label = self.style.paint(Paint::Quiet, format!("{start:<36} "));
+                lines.extend(self.style.paragraph(&label, None, &names));
             }
         }
         lines
@@ -219,7 +224,7 @@ impl Narrator {
 /// The outcome of a scenario in one sentence, and its colour unless it has its own.
 pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Paint>, String) {
     let standing = result.outcome.standing();
-    let reason = harmless(because(result));
+    let reason = harmless(reason_of(result));
     let text = match (&result.survival, &result.outcome) {
         (Some(survival), _) => return (None, format!("{}.", so_far(survival, standing, style))),
         (None, Outcome::Passed) if effects::has_expected_loss(result) => {
@@ -230,7 +235,8 @@ pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Pain
         (None, Outcome::Failed { .. }) => format!("The guarantee is violated: {reason}"),
         (None, _) => format!("Not tested: {reason}"),
     };
-    (Some(sign(standing).1), text)
+    let (_, paint) = sign(standing);
+    (Some(paint), text)
 }
 
 impl Screen for Narrator {
@@ -238,41 +244,44 @@ impl Screen for Narrator {
         match event {
             Event::SceneOpened { number, document, guarantee, promise } => {
                 self.clients = Clients::default();
-                self.opened(
-                    &format!("{number} · {} · {}", harmless(&document), harmless(&guarantee)),
-                    &harmless(&promise),
-                )
+                let title =
+                    format!("{number} · {} · {}", harmless(&document), harmless(&guarantee));
+                self.introduce_scene(&title, &harmless(&promise))
             }
             Event::FaultAnnounced { .. } => {
-                self.next_breaks = true;
-                self.done(Standing::Holds, now)
+                self.next_step_is_fault = true;
+                self.finish_step(Standing::Holds, now)
             }
             Event::StepStarted { text, .. } => {
-                let before = self.done(Standing::Holds, now);
-                [before, self.begun(&text, now)].concat()
+                let mut lines = self.finish_step(Standing::Holds, now);
+                lines.extend(self.start_step(&text, now));
+                lines
             }
             Event::ClientsWrote { acknowledged, failed, ended, .. } => {
-                let shown = self.clients.take((acknowledged, failed), now);
+                let change = self.clients.record(acknowledged, failed, now);
                 if ended {
                     self.clients = Clients::default();
                 }
-                shown
-                    .into_iter()
-                    .map(|line| format!("      {}", self.style.paint(Paint::Odd, line)))
-                    .collect()
+                match change {
+                    Some(line) => vec![format!("      {}", self.style.paint(Paint::Odd, line))],
+                    None => Vec::new(),
+                }
             }
             Event::ScenarioFinished { result, .. } => {
                 self.clients = Clients::default();
-                let last = self
-                    .done(result.outcome.standing(), self.end_of_last_step(&result).unwrap_or(now));
-                [last, self.came_out(&result)].concat()
+                let end = self.end_of_last_step(&result).unwrap_or(now);
+                let mut lines = self.finish_step(result.outcome.standing(), end);
+                lines.extend(self.describe_result(&result));
+                lines
             }
-            Event::ImageComes { image, progress } => {
-                let line = self.pulls.take(&image, progress, now).filter(|_| !self.style.live);
-                line.into_iter().map(|line| format!("  {line}")).collect()
-            }
+            Event::ImageComes { image, progress } => match self.pulls.take(&image, progress, now) {
+                Some(line) if !self.style.live => vec![format!("  {line}")],
+                _ => Vec::new(),
+            },
             Event::Remark(remark) => {
-                [vec![String::new()], self.style.paragraph("", None, &harmless(&remark))].concat()
+                let mut lines = vec![String::new()];
+                lines.extend(self.style.paragraph("", None, &harmless(&remark)));
+                lines
             }
             Event::Interrupted { .. } => {
                 vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")]
@@ -283,26 +292,20 @@ impl Screen for Narrator {
 
     fn frame(&self, now: Instant) -> Vec<String> {
         let mut lines = Vec::new();
-        if let Some((text, since)) = self.step.as_ref().filter(|_| !self.breaks) {
-            lines.push(format!(
-                "  … {text}  {}",
-                self.style.paint(
-                    Paint::Quiet,
-                    format!("{} s", now.saturating_duration_since(*since).as_secs())
-                )
-            ));
+        if let Some((text, since)) = &self.step
+            && !self.step_is_fault
+        {
+            let elapsed = format!("{} s", now.saturating_duration_since(*since).as_secs());
+            lines.push(format!("  … {text}  {}", self.style.paint(Paint::Quiet, elapsed)));
         }
-        lines.extend(
-            self.clients
-                .line(now)
-                .map(|line| self.style.paint(Paint::Quiet, format!("      {line}"))),
-        );
-        lines.extend(
-            self.pulls.lines(now).map(|(text, speed)| {
-                self.style.paint(Paint::Quiet, format!("      {text}  {speed}"))
-            }),
-        );
-        let width = self.style.width.unwrap_or(80);
+        if let Some(chart) = self.clients.line(now) {
+            lines.push(self.style.paint(Paint::Quiet, format!("      {chart}")));
+        }
+        for (text, speed) in self.pulls.lines(now) {
+            lines.push(self.style.paint(Paint::Quiet, format!("      {text}  {speed}")));
+        }
+
+        let width = self.style.width.unwrap_or(DEFAULT_WIDTH);
         lines.into_iter().map(|line| Style::cut(&line, width)).collect()
     }
 
@@ -316,27 +319,29 @@ impl Screen for Narrator {
 }
 
 impl Clients {
-    /// Takes in how many writes were acknowledged and how many failed, and returns what changed for
-    /// those who write.
-    fn take(&mut self, (acknowledged, failed): (u64, u64), now: Instant) -> Option<&'static str> {
-        let (came, missed) =
-            (acknowledged.saturating_sub(self.known.0), failed.saturating_sub(self.known.1));
-        self.known = (acknowledged, failed);
-        self.go_on_until(now);
+    /// Records the new totals of writes. Returns a sentence if an outage has begun or ended.
+    fn record(&mut self, acknowledged: u64, failed: u64, now: Instant) -> Option<&'static str> {
+        let newly_acknowledged = acknowledged.saturating_sub(self.acknowledged);
+        let newly_failed = failed.saturating_sub(self.failed);
+        self.acknowledged = acknowledged;
+        self.failed = failed;
+
+        self.advance_to(now);
         if let Some(bar) = self.bars.back_mut() {
-            *bar += came;
+            *bar += newly_acknowledged;
         }
-        let before = self.without;
-        self.without = came == 0 && (before || missed > 0);
-        match (before, self.without) {
+
+        let was_in_outage = self.in_outage;
+        self.in_outage = newly_acknowledged == 0 && (was_in_outage || newly_failed > 0);
+        match (was_in_outage, self.in_outage) {
             (false, true) => Some("Clients can no longer write."),
             (true, false) => Some("Clients write again."),
             _ => None,
         }
     }
 
-    /// Opens a bar for each time that has passed.
-    fn go_on_until(&mut self, now: Instant) {
+    /// Adds an empty bar for each interval that has begun, and drops the oldest bars.
+    fn advance_to(&mut self, now: Instant) {
         let mut began = *self.began.get_or_insert(now);
         while self.bars.is_empty() || now.saturating_duration_since(began) >= BAR {
             if !self.bars.is_empty() {
@@ -350,22 +355,27 @@ impl Clients {
         self.began = Some(began);
     }
 
-    /// What clients write, over the last seconds.
+    /// Returns the chart of the last seconds and the current rate, or `None` if no writes have
+    /// been reported yet.
     fn line(&self, now: Instant) -> Option<String> {
         const HEIGHTS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-        let mut until_now =
-            Self { bars: self.bars.clone(), began: Some(self.began?), ..Self::default() };
-        until_now.go_on_until(now);
-        // The last bar still grows.
-        until_now.bars.pop_back();
-        let most = until_now.bars.iter().max().map_or(1, |most| *most.max(&1));
-        let drawn: String = until_now
-            .bars
-            .iter()
-            .map(|bar| HEIGHTS[usize::try_from(bar * 7 / most).unwrap_or(0)])
-            .collect();
-        let second: u64 = until_now.bars.iter().rev().take(4).sum();
-        Some(format!("{drawn}  {second} writes a second, {} failed so far", self.known.1))
+        const TOP_LEVEL: u64 = 7;
+
+        let began = self.began?;
+        let mut current = Self { bars: self.bars.clone(), began: Some(began), ..Self::default() };
+        current.advance_to(now);
+        let mut bars = current.bars;
+        // The last bar is still growing.
+        bars.pop_back();
+
+        let highest = bars.iter().copied().max().unwrap_or(0).max(1);
+        let mut chart = String::new();
+        for writes in &bars {
+            let level = usize::try_from(writes * TOP_LEVEL / highest).unwrap_or(0);
+            chart.push(HEIGHTS[level]);
+        }
+        let rate: u64 = bars.iter().rev().take(BARS_PER_SECOND).sum();
+        Some(format!("{chart}  {rate} writes a second, {} failed so far", self.failed))
     }
 }
 

@@ -1,4 +1,4 @@
-//! A numbered finding for people: its title, text, source excerpt, evidence and fix.
+//! Renders a numbered finding for a terminal: its title, text, source excerpt, evidence and fix.
 
 use super::{
     shared::{self, Numbers, Shared},
@@ -13,73 +13,78 @@ use std::collections::BTreeSet;
 
 /// More locations than this share a paragraph.
 const MOST_LINES: usize = 3;
+/// The indentation of everything below a heading.
+const INDENT: usize = 4;
+/// The column at which the text of a named row begins.
+const ROW_TEXT_COLUMN: usize = 14;
+/// The width of a source excerpt if that of the terminal is unknown.
+const DEFAULT_EXCERPT_WIDTH: usize = 140;
 
 pub(super) fn paint(severity: Severity) -> Paint {
     if severity == Severity::Error { Paint::Bad } else { Paint::Odd }
 }
 
-/// `[1] [3]`: in order, and each once.
+/// Formats problem numbers as `[1] [3]`, sorted and without duplicates.
 pub(super) fn references(numbers: impl IntoIterator<Item = usize>) -> String {
-    BTreeSet::from_iter(numbers)
-        .iter()
-        .map(|number| format!("[{number}]"))
-        .collect::<Vec<_>>()
-        .join(" ")
+    let numbers: BTreeSet<usize> = numbers.into_iter().collect();
+    let references: Vec<String> = numbers.iter().map(|number| format!("[{number}]")).collect();
+    references.join(" ")
 }
 
-/// The same for the findings with these indices.
+/// Like [`references`], for the numbers of the findings with these indices.
 pub(super) fn references_to(indices: &[usize], numbers: &Numbers) -> String {
     references(indices.iter().filter_map(|index| numbers.get(index).copied()))
 }
 
-/// The location, with its line if that is known.
+/// Renders the finding's location, with an excerpt if its line is known. Returns `None` if the
+/// finding has no location.
 pub(super) fn source(reported: &Reported, width: Option<usize>) -> Option<String> {
     let place = reported.finding.place.as_ref()?;
     let (Some(line), Ok(number)) = (&reported.excerpt, usize::try_from(place.line)) else {
         return Some(harmless(&format!("  --> {place}")));
     };
+
     // Redaction moves columns, so the whole line is marked.
     let line = harmless(line);
     let line = line.trim_end();
-    let mark = AnnotationKind::Primary.span(line.len() - line.trim_start().len()..line.len());
+    let indentation = line.len() - line.trim_start().len();
+    let mark = AnnotationKind::Primary.span(indentation..line.len());
     let snippet = Snippet::source(line)
         .line_start(number)
         .path(harmless(&place.file.display().to_string()))
         .annotation(mark);
-    Some(
-        Renderer::plain()
-            .term_width(width.unwrap_or(140))
-            .render(&[Group::with_level(Level::ERROR).element(snippet)]),
-    )
+
+    let renderer = Renderer::plain().term_width(width.unwrap_or(DEFAULT_EXCERPT_WIDTH));
+    Some(renderer.render(&[Group::with_level(Level::ERROR).element(snippet)]))
 }
 
-/// All findings. A shared fault is shown once, under its number of [`shared::numbers`].
+/// Renders all findings. A shared fault is shown once, under its number of [`shared::numbers`].
 pub(super) fn all(findings: &[Reported], style: &Style) -> String {
-    let has_several = findings.iter().any(|reported| reported.system != findings[0].system);
+    let has_several_systems = findings.iter().any(|reported| reported.system != findings[0].system);
     shared::group(findings)
         .iter()
         .zip(1..)
-        .map(|(fault, number)| text(number, fault, has_several, style))
+        .map(|(fault, number)| text(number, fault, has_several_systems, style))
         .collect()
 }
 
-/// The line that counts the hints and names their rules; `None` if there are none.
+/// Returns the line that counts the hints and names their rules, or `None` if there are none.
 pub(super) fn hints(hints: &[Reported]) -> Option<String> {
     const MOST_IDS: usize = 3;
-    let (count, ids) = (
-        shared::group(hints).len(),
-        hints.iter().map(|hint| hint.finding.id.as_str()).collect::<BTreeSet<_>>(),
-    );
-    let named: Vec<&str> =
-        ids.iter().copied().take(MOST_IDS).chain((ids.len() > MOST_IDS).then_some("…")).collect();
+
+    let count = shared::group(hints).len();
+    if count == 0 {
+        return None;
+    }
+
+    let ids: BTreeSet<&str> = hints.iter().map(|hint| hint.finding.id.as_str()).collect();
+    let mut named: Vec<&str> = ids.iter().copied().take(MOST_IDS).collect();
+    if ids.len() > MOST_IDS {
+        named.push("…");
+    }
+    let rules = harmless(&named.join(", "));
     let them = if count == 1 { "it" } else { "them" };
-    (count > 0).then(|| {
-        format!(
-            "{} ({}); --all-findings shows {them}",
-            plural(count, "hint"),
-            harmless(&named.join(", "))
-        )
-    })
+    Some(format!("{} ({rules}); --all-findings shows {them}", plural(count, "hint")))
 }
 
 /// `[1] error[no-master]: Every Redis is a replica`.
@@ -92,28 +97,30 @@ pub(super) fn heading(number: usize, fault: &Shared<'_>, style: &Style) -> Strin
     )
 }
 
-/// A problem that is not shown whole.
+/// Renders a problem in short: only its heading and location.
 pub(super) fn one_line(heading: &str, place: Option<&Place>, style: &Style) -> String {
-    let place = place
-        .map(|place| harmless(&format!(" · {}", Place { column: 0, ..place.clone() })))
-        .unwrap_or_default();
-    format!("{}\n", style.wrap(&format!("{heading}{}", style.paint(Paint::Quiet, place)), 0, 4))
+    let location = match place {
+        Some(place) => harmless(&format!(" · {}", Place { column: 0, ..place.clone() })),
+        None => String::new(),
+    };
+    let line = format!("{heading}{}", style.paint(Paint::Quiet, location));
+    format!("{}\n", style.wrap(&line, 0, INDENT))
 }
 
-/// The whole finding below an empty line.
+/// Renders the whole finding below an empty line.
 pub(super) fn text(number: usize, fault: &Shared<'_>, names_system: bool, style: &Style) -> String {
     format!(
         "\n{}\n{}",
-        style.wrap(&heading(number, fault, style), 0, 4),
+        style.wrap(&heading(number, fault, style), 0, INDENT),
         body(fault, names_system, usize::MAX, style)
     )
 }
 
-/// The text, behind what it is about unless it begins with that.
+/// Returns the finding's text, prefixed with its subject unless it already begins with that.
 fn with_subject(reported: &Reported, names_system: bool) -> String {
     let text = &reported.finding.text;
-    let is_named = names_system && !reported.finding.subject.ends_with(&reported.system);
-    let subject = if is_named {
+    let adds_system = names_system && !reported.finding.subject.ends_with(&reported.system);
+    let subject = if adds_system {
         format!("{} in {}", reported.subject(), reported.system)
     } else {
         reported.subject()
@@ -125,8 +132,8 @@ fn with_subject(reported: &Reported, names_system: bool) -> String {
     }
 }
 
-/// What stands below the heading. Lines are wrapped only where a width is known, so that logs can
-/// be searched.
+/// Renders everything below the heading. Lines are wrapped only if a width is known, so that logs
+/// can be searched.
 pub(super) fn body(
     fault: &Shared<'_>,
     names_system: bool,
@@ -134,37 +141,47 @@ pub(super) fn body(
     style: &Style,
 ) -> String {
     let reported = fault.first;
-    let mut finding = reported.finding.clone();
-    if finding.evidence.len() > most_evidence {
-        // The last line is the symptom.
-        let last = finding.evidence.pop().unwrap_or_default();
-        finding.evidence.truncate(most_evidence - 1);
-        finding.evidence.push(format!("… {last}"));
-    }
-    let others = fault.other_locations();
-    let also = others.join(if others.len() > MOST_LINES { ", " } else { "\n" });
     let width = style.width.unwrap_or(usize::MAX);
-    let mut lines = vec![format!(
-        "    {}",
-        wrapped(&reported.for_people(&with_subject(reported, names_system)), 4, width)
-    )];
-    lines.extend(
-        source(reported, style.width.map(|width| width.saturating_sub(4)))
-            .map(|text| format!("    {}", text.replace('\n', "\n    "))),
-    );
-    let citation = finding.citation.as_ref().map(ToString::to_string);
-    let notes =
-        citation.as_deref().map(|text| ("document", text)).into_iter().chain(finding.notes());
-    for (name, text) in
-        (!also.is_empty()).then_some(("also", also.as_str())).into_iter().chain(notes)
-    {
-        // YAML must keep its lines.
-        let width = if name == "values" { usize::MAX } else { width };
-        lines.push(format!(
-            "    {}  {}",
-            style.paint(Paint::Quiet, format!("{name:8}")),
-            wrapped(&reported.for_people(text), 14, width)
-        ));
+    let description = reported.for_people(&with_subject(reported, names_system));
+    let mut lines = vec![format!("    {}", wrapped(&description, INDENT, width))];
+
+    let excerpt_width = style.width.map(|width| width.saturating_sub(INDENT));
+    if let Some(excerpt) = source(reported, excerpt_width) {
+        lines.push(format!("    {}", excerpt.replace('\n', "\n    ")));
+    }
+
+    let others = fault.other_locations();
+    if !others.is_empty() {
+        let separator = if others.len() > MOST_LINES { ", " } else { "\n" };
+        lines.push(named_row(reported, "also", &others.join(separator), style));
+    }
+
+    let mut finding = reported.finding.clone();
+    shorten_evidence(&mut finding.evidence, most_evidence);
+    if let Some(citation) = &finding.citation {
+        lines.push(named_row(reported, "document", &citation.to_string(), style));
+    }
+    for (name, text) in finding.notes() {
+        lines.push(named_row(reported, name, text, style));
     }
     format!("{}\n", lines.join("\n"))
+}
+
+/// Cuts evidence down to `max_lines`. The last line is kept, because it is the symptom.
+fn shorten_evidence(evidence: &mut Vec<String>, max_lines: usize) {
+    if evidence.len() > max_lines {
+        let last = evidence.pop().unwrap_or_default();
+        evidence.truncate(max_lines - 1);
+        evidence.push(format!("… {last}"));
+    }
+}
+
+fn named_row(reported: &Reported, name: &str, text: &str, style: &Style) -> String {
+    // YAML must keep its lines.
+    let width = if name == "values" { usize::MAX } else { style.width.unwrap_or(usize::MAX) };
+    format!(
+        "    {}  {}",
+        style.paint(Paint::Quiet, format!("{name:8}")),
+        wrapped(&reported.for_people(text), ROW_TEXT_COLUMN, width)
+    )
 }

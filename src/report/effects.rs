@@ -1,4 +1,5 @@
-//! Says in words what the faults of a scenario did, for the page and for the terminal of a demo.
+//! Describes the effects of a scenario's faults, such as a failover, an outage or lost writes, for
+//! the HTML report and for the terminal of a demo.
 
 use super::style::{plural, seconds};
 use crate::verdicts::{
@@ -7,19 +8,19 @@ use crate::verdicts::{
 };
 use std::time::Duration;
 
-/// More faults than this are counted.
+/// With more faults than this, only the first is named and the rest are counted.
 const MOST_FAULTS: usize = 3;
 
-/// A time as short as it reads well.
+/// Formats a duration briefly: `250 ms`, `3 s`, `14.2 s`.
 pub(super) fn short(time: Duration) -> String {
     match time.as_millis() {
-        under if under < 1000 => format!("{under} ms"),
-        whole if whole % 1000 == 0 && whole < 100_000 => format!("{} s", whole / 1000),
+        millis if millis < 1000 => format!("{millis} ms"),
+        millis if millis % 1000 == 0 && millis < 100_000 => format!("{} s", millis / 1000),
         _ => seconds(time),
     }
 }
 
-/// A moment, counted from the first fault.
+/// Formats a time relative to the first fault. Earlier times get a minus sign.
 pub(super) fn since_fault(history: &History, at: Duration) -> String {
     match at.checked_sub(history.fault()) {
         Some(Duration::ZERO) => "0".into(),
@@ -65,89 +66,89 @@ pub(super) fn has_expected_loss(result: &ScenarioResult) -> bool {
 }
 
 fn faults(history: &History) -> Option<String> {
-    let faults = history.events.iter().filter(|event| event.kind == EventKind::Fault);
-    let faults: Vec<&str> = faults.map(|event| event.what.as_str()).collect();
+    let faults: Vec<&str> = history
+        .events
+        .iter()
+        .filter(|event| event.kind == EventKind::Fault)
+        .map(|event| event.what.as_str())
+        .collect();
     if faults.len() > MOST_FAULTS {
-        return Some(format!(
-            "{}, and {} follow",
-            faults[0],
-            plural(faults.len() - 1, "more fault")
-        ));
+        let others = plural(faults.len() - 1, "more fault");
+        return Some(format!("{}, and {others} follow", faults[0]));
     }
-    Some(faults.join(", then ")).filter(|text| !text.is_empty())
+
+    let text = faults.join(", then ");
+    if text.is_empty() { None } else { Some(text) }
 }
 
-/// If a fault was healed first, it says that the failover waited for that.
+/// Says how long the first failover took, or returns `None` if no failover followed a fault. If the
+/// fault was healed first, the text says that the failover waited for that.
 fn failover(history: &History) -> Option<String> {
     let switch = history.events.iter().find(|event| event.kind == EventKind::SwitchMaster)?;
-    let earlier = || history.events.iter().filter(|event| event.at <= switch.at);
-    let fault = earlier().rfind(|event| event.kind == EventKind::Fault)?;
-    let healed = earlier().rfind(|event| event.kind == EventKind::Healed && event.at > fault.at);
-    Some(match healed {
-        Some(healed) => {
-            let waited = short(healed.at.saturating_sub(fault.at));
-            format!(
-                "there is no failover for {waited}, until {}; it follows {} later",
-                healed.what,
-                short(switch.at.saturating_sub(healed.at))
-            )
-        }
-        None => {
-            format!("the Sentinels fail over after {}", short(switch.at.saturating_sub(fault.at)))
-        }
-    })
+    let earlier: Vec<_> = history.events.iter().filter(|event| event.at <= switch.at).collect();
+    let fault = earlier.iter().rfind(|event| event.kind == EventKind::Fault)?;
+    let healed =
+        earlier.iter().rfind(|event| event.kind == EventKind::Healed && event.at > fault.at);
+
+    let Some(healed) = healed else {
+        let delay = short(switch.at.saturating_sub(fault.at));
+        return Some(format!("the Sentinels fail over after {delay}"));
+    };
+    let waited = short(healed.at.saturating_sub(fault.at));
+    let delay = short(switch.at.saturating_sub(healed.at));
+    Some(format!(
+        "there is no failover for {waited}, until {}; it follows {delay} later",
+        healed.what
+    ))
 }
 
+/// Says how long clients could not write. Returns `None` if there was neither an outage nor a write
+/// after the fault.
 fn outage(history: &History) -> Option<String> {
     let Some(outage) = &history.outage else {
-        let wrote = history
-            .writes
-            .iter()
-            .flat_map(|writes| &writes.went_on)
-            .any(|span| span.until > history.fault());
-        return wrote.then(|| "clients are never without Redis".into());
+        let writes = history.writes.as_ref()?;
+        if writes.went_on.iter().any(|span| span.until > history.fault()) {
+            return Some("clients are never without Redis".into());
+        }
+        return None;
     };
     if !outage.recovered {
         return Some("writes had not come through again when clients stopped".into());
     }
-    let limit = history
-        .limit
-        .as_ref()
-        .map(|limit| format!(" (limit: {}, from {})", short(limit.span.time()), limit.by));
-    Some(format!(
-        "clients are without Redis for {}{}",
-        short(outage.span.time()),
-        limit.unwrap_or_default()
-    ))
+
+    let limit = match &history.limit {
+        Some(limit) => format!(" (limit: {}, from {})", short(limit.span.time()), limit.by),
+        None => String::new(),
+    };
+    Some(format!("clients are without Redis for {}{limit}", short(outage.span.time())))
 }
 
+/// Says how many acknowledged writes were lost, or returns `None` if no client wrote.
 fn loss(history: &History) -> Option<String> {
     if !history.writes.as_ref()?.compared {
         return Some("the data was not read back".into());
     }
-    Some(match history.loss.as_ref().filter(|loss| loss.writes > 0) {
-        Some(loss) if loss.total => {
-            format!(
-                "total loss: all data from before the fault is gone ({})",
-                plural(loss.writes, "acknowledged write")
-            )
-        }
-        Some(loss) => format!("{} lost", plural(loss.writes, "acknowledged write")),
-        None => "no acknowledged write is lost".into(),
-    })
+    let Some(loss) = history.loss.as_ref().filter(|loss| loss.writes > 0) else {
+        return Some("no acknowledged write is lost".into());
+    };
+
+    let writes = plural(loss.writes, "acknowledged write");
+    if loss.total {
+        Some(format!("total loss: all data from before the fault is gone ({writes})"))
+    } else {
+        Some(format!("{writes} lost"))
+    }
 }
 
+/// Compares the number of items before and after the fault.
 pub(super) fn before_and_after(contents: &Contents) -> String {
+    let before = plural(contents.before.len(), &contents.item);
     let after = if contents.after.is_empty() {
         "none".to_owned()
     } else {
         contents.after.len().to_string()
     };
-    format!(
-        "{} has {} before and {after} after",
-        contents.holder,
-        plural(contents.before.len(), &contents.item)
-    )
+    format!("{} has {before} before and {after} after", contents.holder)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The progress of a run: plain data from the executor to whatever shows it.
+//! The events that the executor sends to a progress display while a run goes on.
 
 use crate::{base::wait::Waiting, manifest::Place, targets::image_store, verdicts::ScenarioResult};
 
@@ -9,7 +9,7 @@ pub struct Selected {
     pub system: String,
     /// The feature's name.
     pub feature: String,
-    /// `MCP-P5`.
+    /// The guarantee's id, such as `MCP-P5`.
     pub guarantee: String,
     /// The guarantee in one sentence.
     pub promise: String,
@@ -19,97 +19,97 @@ pub struct Selected {
     pub place: Place,
 }
 
-/// Why scenarios are tried.
+/// The reason for a round of scenarios.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// To see what holds.
+    /// To find out which guarantees hold.
     Verify,
-    /// To see that mutants are tried against something green.
+    /// To check that the unchanged manifests pass before mutants are run.
     Baseline,
-    /// To see which mutants are noticed: a scenario that fails is good news.
+    /// To find out which mutants are noticed. A scenario that fails is good news.
     Mutants,
 }
 
-/// Something that happened in a run, in the order in which it happened.
+/// A progress event. Events arrive in the order in which they happened.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The first event, and again when another round begins.
+    /// The first event. It is sent again when another round begins.
     RunStarted {
         /// Names the run in namespaces, folders and reports.
         run_id: String,
-        /// Why.
+        /// The reason for this round.
         purpose: Purpose,
-        /// The event, or else the guarantee, of each scenario that will be tried; later events name
-        /// a scenario by its index here.
+        /// For each scenario that will run, the name of its survival event, or else the id of its
+        /// guarantee. Later events refer to a scenario by its index in this list.
         selected: Vec<String>,
         /// How many scenarios run at once.
         jobs: usize,
     },
-    /// A demo comes to the next scenario, which is tried alone.
+    /// A demo moves on to its next scenario, which runs alone.
     SceneOpened {
-        /// Where it stands: `2 of 3`.
+        /// The scene's position, such as `2 of 3`.
         number: String,
         /// The document's name.
         document: String,
-        /// The guarantee: `HA-4`.
+        /// The guarantee's id, such as `HA-4`.
         guarantee: String,
-        /// What it promises.
+        /// The guarantee in one sentence.
         promise: String,
     },
     /// A scenario begins.
     ScenarioStarted {
-        /// Which.
+        /// The scenario's index.
         index: usize,
     },
     /// The previous step has ended, and the next one injects a fault.
     FaultAnnounced {
-        /// Which scenario.
+        /// The scenario's index.
         index: usize,
     },
-    /// A step of it begins.
+    /// A step begins.
     StepStarted {
-        /// Which scenario.
+        /// The scenario's index.
         index: usize,
         /// The step with its keyword.
         text: String,
     },
-    /// The running step of a scenario begins to wait for something, or waits for nothing any more.
+    /// The running step of a scenario starts or stops waiting for something.
     StepWaits {
-        /// Which scenario.
+        /// The scenario's index.
         index: usize,
-        /// For what, and until when at most.
+        /// The awaited condition and its deadline, or `None` if the wait has ended.
         waiting: Option<Waiting>,
     },
-    /// Clients of a scenario went on writing: what became of their writes so far.
+    /// The running totals of the writes by a scenario's clients.
     ClientsWrote {
-        /// Which scenario.
+        /// The scenario's index.
         index: usize,
         /// Writes that Redis acknowledged.
         acknowledged: u64,
-        /// Those that it did not.
+        /// Writes that Redis did not acknowledge.
         failed: u64,
-        /// They write no more.
+        /// Whether the clients have stopped writing.
         ended: bool,
     },
     /// A scenario ended.
     ScenarioFinished {
-        /// Which.
+        /// The scenario's index.
         index: usize,
-        /// What became of it.
+        /// The scenario's result.
         result: Box<ScenarioResult>,
     },
-    /// An image comes from a registry.
+    /// An image is being pulled from a registry.
     ImageComes {
-        /// Its name in the manifests.
+        /// The image's name in the manifests.
         image: String,
-        /// How far it is; nothing once it is there, or does not come.
+        /// The progress of the pull, or `None` once it has finished or failed.
         progress: Option<image_store::Progress>,
     },
-    /// Something that the reader must know of the run as a whole; one sentence.
+    /// One sentence for the user about the run as a whole.
     Remark(String),
     /// The user interrupted the run.
     Interrupted {
-        /// What was going on beside the running steps, one sentence each.
+        /// The work in progress other than the running steps, one sentence each.
         doing: Vec<String>,
     },
     /// The last event.

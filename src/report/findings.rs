@@ -1,9 +1,9 @@
-//! What is wrong, each beside its line of the manifests, in the formats of those who show it there:
-//! GitHub, GitLab and readers of SARIF.
+//! Turns results into annotations on lines of the manifests, and renders them as GitHub workflow
+//! commands, as a GitLab Code Quality report or as SARIF.
 
 use super::{
     Compared, Predicted, Run,
-    causes::{ids, reasons, without_names},
+    causes::{Reason, ids, reasons, without_names},
     problems::{self, Problem, Results},
     shared,
     style::harmless,
@@ -19,22 +19,23 @@ use crate::{
 };
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Something to be seen beside a line.
+/// A message that a CI system shows beside a line of a manifest.
 pub(super) struct Finding {
-    /// What it is about: `HA-4`, or the id of a finding.
+    /// The id of a guarantee, such as `HA-4`, or of a finding.
     rule: String,
     /// The number and the title of its problem.
     headline: String,
     text: String,
     place: Place,
-    /// It makes the run fail.
+    /// Whether it makes the run fail.
     is_error: bool,
     /// With the rule and the file, it identifies the finding from run to run.
     identity: String,
 }
 
+/// Creates an annotation. Without a `place`, it is put on the file of `system`.
 fn finding(
     rule: &str,
     headline: &str,
@@ -43,7 +44,7 @@ fn finding(
     system: &str,
     is_error: bool,
 ) -> Finding {
-    // Some readers take nothing without a line.
+    // Some consumers reject an annotation that has no location.
     let place = place.cloned().unwrap_or_else(|| Place::of_file(system));
     Finding {
         rule: rule.to_owned(),
@@ -55,113 +56,103 @@ fn finding(
     }
 }
 
-/// The findings about Redis. `fails` says whether the one at an index makes the run fail.
+/// Returns the annotations for findings about Redis. `fails` says whether the finding at an index
+/// makes the run fail.
 fn of_rules(
-    all: &[Reported],
+    findings: &[Reported],
     headline: impl Fn(usize, &Reported) -> String,
     fails: impl Fn(usize) -> bool,
 ) -> Vec<Finding> {
-    let file = |one: &Reported| {
-        one.finding.place.clone().unwrap_or_else(|| Place::of_file(&one.system)).file
-    };
-    let key = |one: &Reported| (one.finding.id.clone(), one.finding.subject.clone(), file(one));
-    let note = |(index, reported): (usize, &Reported)| {
-        let Reported { finding: found, system, .. } = reported;
-        let events: Vec<String> = found.events.iter().map(|event| event.words()).collect();
-        let events =
-            if events.is_empty() { String::new() } else { format!(" ({})", events.join(", ")) };
-        let mut text = format!(
-            "{}{events}: {}",
-            if found.subject.is_empty() { "Redis" } else { &found.subject },
-            found.text
-        );
-        text.extend(found.notes().map(|(name, note)| format!("\n{name}: {note}")));
-        // Readers drop findings that share a fingerprint, so several in one file are numbered.
-        let above = all
-            .iter()
-            .filter(|other| key(other) == key(reported) && other.finding.place < found.place)
-            .count();
-        let noted = |rule: &str, text: &str, is_error, identity| Finding {
-            identity,
-            ..finding(
-                rule,
-                &headline(index, reported),
-                text,
-                found.place.as_ref(),
-                system,
-                is_error,
-            )
-        };
+    let mut annotations = Vec::new();
+    for (index, reported) in findings.iter().enumerate() {
+        let Reported { finding: cause, system, .. } = reported;
+        let title = headline(index, reported);
+        let text = annotation_text(reported);
+        let place = cause.place.as_ref();
+
+        // Consumers drop annotations that share a fingerprint, so several in one file are numbered.
+        let above = count_similar_above(reported, findings);
+        let identity = format!("{}\n{above}", cause.subject);
+
         // A warning fails a run only by `--require` or in a gate. That failure is a result of its
         // own.
-        let is_required =
-            fails(index) && found.severity == Severity::Warning && found.id != SURVIVAL;
-        let identity = format!("{}\n{above}", found.subject);
-        let failure = is_required.then(|| {
-            noted(
-                SURVIVAL,
-                text.lines().next().unwrap_or_default(),
-                true,
-                format!("{} {identity}", found.id),
-            )
-        });
-        failure.into_iter().chain([noted(&found.id, &text, fails(index) && !is_required, identity)])
-    };
-    all.iter().enumerate().flat_map(note).collect()
+        let fails_run = fails(index);
+        let is_required = fails_run && cause.severity == Severity::Warning && cause.id != SURVIVAL;
+        if is_required {
+            let first_line = text.lines().next().unwrap_or_default();
+            let mut failure = finding(SURVIVAL, &title, first_line, place, system, true);
+            failure.identity = format!("{} {identity}", cause.id);
+            annotations.push(failure);
+        }
+
+        let is_error = fails_run && !is_required;
+        let mut annotation = finding(&cause.id, &title, &text, place, system, is_error);
+        annotation.identity = identity;
+        annotations.push(annotation);
+    }
+    annotations
 }
 
-/// What a run found: each cause of a loss, and each reason for which promises do not hold.
+/// Returns the subject, events and text of a finding, followed by a line for each note.
+fn annotation_text(reported: &Reported) -> String {
+    let finding = &reported.finding;
+    let subject = if finding.subject.is_empty() { "Redis" } else { &finding.subject };
+    let events: Vec<String> = finding.events.iter().map(|event| event.words()).collect();
+    let events =
+        if events.is_empty() { String::new() } else { format!(" ({})", events.join(", ")) };
+
+    let mut text = format!("{subject}{events}: {}", finding.text);
+    text.extend(finding.notes().map(|(name, note)| format!("\n{name}: {note}")));
+    text
+}
+
+/// Counts the findings with the same id and subject that are further up in the same file.
+fn count_similar_above(reported: &Reported, findings: &[Reported]) -> usize {
+    let file = location(reported).file;
+    let mut count = 0;
+    for other in findings {
+        let is_similar = other.finding.id == reported.finding.id
+            && other.finding.subject == reported.finding.subject;
+        let is_above = other.finding.place < reported.finding.place;
+        if is_similar && is_above && location(other).file == file {
+            count += 1;
+        }
+    }
+    count
+}
+
+/// Returns the location of a finding, or the file of its system if it has none.
+fn location(reported: &Reported) -> Place {
+    reported.finding.place.clone().unwrap_or_else(|| Place::of_file(&reported.system))
+}
+
+/// Returns the annotations of a run: each cause of a loss, each reason why guarantees do not hold,
+/// and the exemptions.
 pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     let results = Results::of(&run.verdict);
     let problems = results.problems();
-    let of_finding = |_: usize, one: &Reported| {
-        problems::of_finding(&problems, &one.system, &one.finding)
-            .map_or_else(|| one.finding.title(), Problem::headline)
-    };
-    let of_scenario = |one: &ScenarioResult| {
-        problems::of_scenario(&problems, one).map_or_else(|| one.title(), Problem::headline)
-    };
+    let headline = |_: usize, reported: &Reported| finding_headline(&problems, reported);
+
     let findings = &results.findings;
-    let survivals = run.verdict.survivals();
-    let events = survivals.iter().flat_map(|redis| &redis.results);
-    let lost =
-        events.filter(|(event, result)| run.required.contains(event) && result.worst.loses());
-    let required: Vec<usize> = lost.flat_map(|(_, result)| result.explained_by(findings)).collect();
-    let mut all = of_rules(findings, of_finding, |index| {
+    let required = causes_of_required_losses(run, findings);
+    let mut annotations = of_rules(findings, headline, |index| {
         findings[index].finding.severity == Severity::Error || required.contains(&index)
     });
-    // The error of a guarantee is reported with it.
+
+    // The error of a guarantee is reported with the guarantee.
     if run.verdict.rows().next().is_none() {
-        all.retain(|noted| !noted.is_error);
-        all.extend(of_rules(&run.verdict.errors_without_guarantee(), of_finding, |_| true));
+        annotations.retain(|annotation| !annotation.is_error);
+        annotations.extend(of_rules(&run.verdict.errors_without_guarantee(), headline, |_| true));
     }
-    for reason in reasons(&results.guarantees)
-        .iter()
-        .filter(|reason| matches!(reason.standing, Standing::Violated | Standing::Broken))
-    {
-        let blocks = if reason.blocked.is_empty() {
-            String::new()
-        } else {
-            format!("; it blocks {}", ids(&reason.blocked))
-        };
-        let scenario = reason.scenario;
-        let text = format!("{}{blocks}", reason.headline());
-        let mut noted = finding(
-            &reason.guarantees[0].id,
-            &of_scenario(scenario),
-            &text,
-            scenario.lines().next(),
-            &scenario.system,
-            true,
-        );
-        let rows = super::violation::rows(scenario).into_iter().filter(|(name, _)| {
-            matches!(*name, "document" | "cause" | "fix" | "caution" | "values")
-        });
-        noted.text.extend(rows.map(|(name, text)| harmless(&format!("\n{name}: {text}"))));
-        all.push(noted);
+
+    for reason in reasons(&results.guarantees) {
+        if matches!(reason.standing, Standing::Violated | Standing::Broken) {
+            annotations.push(annotate_failure(&reason, &problems));
+        }
     }
+
     for exemption in &run.verdict.exemptions {
-        all.push(finding(
+        annotations.push(finding(
             &exemption.guarantee,
             "A guarantee is exempt",
             &exemption.to_string(),
@@ -170,96 +161,166 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
             false,
         ));
     }
+
     if let Some((scenario, cause)) = run.verdict.bypassed_fault() {
-        all.push(finding(
+        annotations.push(finding(
             &scenario.guarantee,
-            &of_scenario(scenario),
+            &scenario_headline(&problems, scenario),
             &cause.text,
             scenario.manifests.first(),
             &scenario.system,
             true,
         ));
     }
-    from_the_top(all)
+    from_the_top(annotations)
 }
 
+/// Returns the headline of the finding's problem, or else the finding's own title.
+fn finding_headline(problems: &[Problem<'_, '_>], reported: &Reported) -> String {
+    match problems::of_finding(problems, &reported.system, &reported.finding) {
+        Some(problem) => problem.headline(),
+        None => reported.finding.title(),
+    }
+}
+
+/// Returns the headline of the scenario's problem, or else the scenario's own title.
+fn scenario_headline(problems: &[Problem<'_, '_>], scenario: &ScenarioResult) -> String {
+    match problems::of_scenario(problems, scenario) {
+        Some(problem) => problem.headline(),
+        None => scenario.title(),
+    }
+}
+
+/// Returns the indices of the findings that explain a loss in an event that the run requires.
+fn causes_of_required_losses(run: &Run, findings: &[Reported]) -> Vec<usize> {
+    let survivals = run.verdict.survivals();
+    let mut indices = Vec::new();
+    for (event, result) in survivals.iter().flat_map(|redis| &redis.results) {
+        if run.required.contains(event) && result.worst.loses() {
+            indices.extend(result.explained_by(findings));
+        }
+    }
+    indices
+}
+
+/// Returns the annotation for scenarios that were violated or gave no verdict for one reason.
+fn annotate_failure(reason: &Reason<'_, '_>, problems: &[Problem<'_, '_>]) -> Finding {
+    let blocks = if reason.blocked.is_empty() {
+        String::new()
+    } else {
+        format!("; it blocks {}", ids(&reason.blocked))
+    };
+    let scenario = reason.scenario;
+    let text = format!("{}{blocks}", reason.headline());
+    let mut annotation = finding(
+        &reason.guarantees[0].id,
+        &scenario_headline(problems, scenario),
+        &text,
+        scenario.lines().next(),
+        &scenario.system,
+        true,
+    );
+
+    for (name, text) in super::violation::rows(scenario) {
+        if matches!(name, "document" | "cause" | "fix" | "caution" | "values") {
+            annotation.text.push_str(&harmless(&format!("\n{name}: {text}")));
+        }
+    }
+    annotation
+}
+
+/// Returns the annotations for findings that were predicted without a run.
 pub(super) fn of_predicted(predicted: &Predicted) -> Vec<Finding> {
     let numbers = shared::numbers(&predicted.findings);
-    let mut all = of_rules(
+    let mut annotations = of_rules(
         &predicted.findings,
         |index, reported| shared::headline(reported, numbers.get(&index)),
         |_| false,
     );
-    for (noted, reported) in all.iter_mut().zip(&predicted.findings) {
-        noted.is_error = predicted.fails(reported);
+    for (annotation, reported) in annotations.iter_mut().zip(&predicted.findings) {
+        annotation.is_error = predicted.fails(reported);
     }
-    from_the_top(all)
+    from_the_top(annotations)
 }
 
-fn from_the_top(all: Vec<Finding>) -> Vec<Finding> {
-    let here = std::env::current_dir().unwrap_or_default();
-    let top = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
-    below(here.strip_prefix(top).unwrap_or(Path::new("")), all)
+/// Makes the paths relative to the root of the Git repository that holds the working directory.
+fn from_the_top(annotations: Vec<Finding>) -> Vec<Finding> {
+    let current = std::env::current_dir().unwrap_or_default();
+    let root = current.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&current);
+    below(current.strip_prefix(root).unwrap_or(Path::new("")), annotations)
 }
 
-/// The findings with paths from the top of the repository, where their readers look for them.
-fn below(folder: &Path, mut all: Vec<Finding>) -> Vec<Finding> {
-    for finding in &mut all {
-        finding.place.file = Some(normal(&folder.join(nearby(&finding.place.file))))
-            .filter(|path| path.iter().next().is_some())
-            .unwrap_or(".".into())
-            .into();
+/// Puts `folder` before each path, because CI systems resolve paths from the repository's root.
+fn below(folder: &Path, mut annotations: Vec<Finding>) -> Vec<Finding> {
+    for annotation in &mut annotations {
+        let mut path = normal(&folder.join(nearby(&annotation.place.file)));
+        if path.iter().next().is_none() {
+            path = PathBuf::from(".");
+        }
+        annotation.place.file = path.into();
     }
-    all
+    annotations
 }
 
-/// What a change makes worse, and what is bad without it. Events that one reason treats alike share
-/// a finding.
+/// Returns the annotations for results that a change makes worse or that are bad without it,
+/// errors first. Events that change alike for one reason share an annotation.
 pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
     let bad = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad];
-    let (changes, explained): (Vec<&Change>, Vec<&Change>) =
+    let (unexplained, explained): (Vec<&Change>, Vec<&Change>) =
         compared.changes.turned(&bad).partition(|change| change.findings.is_empty());
-    let alike = |one: &&Change, other: &&Change| {
-        !one.why.is_empty()
-            && (&one.system, &one.subject, &one.why, one.turn)
-                == (&other.system, &other.subject, &other.why, other.turn)
-    };
-    let of = |changes: &[&Change]| {
-        let first = changes[0];
-        let what: Vec<&str> = changes.iter().map(|change| change.what.as_str()).collect();
-        let why = if first.why.is_empty() {
-            String::new()
-        } else {
-            format!(": {}", first.why.join("; "))
-        };
-        let text = format!(
-            "{}, {}: {}{why}",
-            first.subject,
-            what.join(", "),
-            super::change::turned(&compared.changes, first)
-        );
-        finding(
-            SURVIVAL,
-            title_of_turn(first.turn),
-            &text,
-            first.place.as_ref(),
-            &first.system,
-            first.turn.fails(compared.strict),
-        )
-    };
-    let fails = |index| {
-        explained
-            .iter()
-            .any(|change| change.turn.fails(compared.strict) && change.findings.contains(&index))
-    };
+
+    let mut failing: Vec<usize> = Vec::new();
+    for change in explained {
+        if change.turn.fails(compared.strict) {
+            failing.extend(&change.findings);
+        }
+    }
     let headlines = super::change::headlines(compared);
-    let mut all = of_rules(&compared.changes.findings, |index, _| headlines[index].clone(), fails);
-    all.extend(changes.chunk_by(alike).map(of));
-    all.extend(compared.changes.error.iter().map(|error| {
-        finding("gate", "The change could not be tested", &error.reason, None, ".", true)
-    }));
-    all.sort_by_key(|finding| !finding.is_error);
-    below(&compared.folder, all)
+    let mut annotations = of_rules(
+        &compared.changes.findings,
+        |index, _| headlines[index].clone(),
+        |index| failing.contains(&index),
+    );
+
+    for group in unexplained.chunk_by(|first, second| have_same_reason(first, second)) {
+        annotations.push(annotate_changes(compared, group));
+    }
+    if let Some(error) = &compared.changes.error {
+        let headline = "The change could not be tested";
+        annotations.push(finding("gate", headline, &error.reason, None, ".", true));
+    }
+
+    annotations.sort_by_key(|annotation| !annotation.is_error);
+    below(&compared.folder, annotations)
+}
+
+/// Whether two results of one subject changed in the same way, for the same known reason.
+fn have_same_reason(first: &Change, second: &Change) -> bool {
+    let same_subject = first.system == second.system && first.subject == second.subject;
+    let same_reason = !first.why.is_empty() && first.why == second.why;
+    same_subject && same_reason && first.turn == second.turn
+}
+
+/// Returns one annotation for a non-empty group of changes that have the same reason.
+fn annotate_changes(compared: &Compared, changes: &[&Change]) -> Finding {
+    let first = changes[0];
+    let events: Vec<&str> = changes.iter().map(|change| change.what.as_str()).collect();
+    let why =
+        if first.why.is_empty() { String::new() } else { format!(": {}", first.why.join("; ")) };
+    let text = format!(
+        "{}, {}: {}{why}",
+        first.subject,
+        events.join(", "),
+        super::change::turned(&compared.changes, first)
+    );
+    finding(
+        SURVIVAL,
+        title_of_turn(first.turn),
+        &text,
+        first.place.as_ref(),
+        &first.system,
+        first.turn.fails(compared.strict),
+    )
 }
 
 fn title_of_turn(turn: Turn) -> &'static str {
@@ -272,77 +333,100 @@ fn title_of_turn(turn: Turn) -> &'static str {
     }
 }
 
-/// Commands by which a job of GitHub puts notes beside lines; they are obeyed on its standard
-/// output.
+/// Renders GitHub workflow commands. A job that prints them on its standard output gets
+/// annotations beside the lines.
 pub(super) fn github(findings: &[Finding]) -> String {
-    let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
-    let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
-    let line = |Finding { rule, headline, text, place, is_error, .. }: &Finding| {
-        let kind = if *is_error { "error" } else { "warning" };
-        let (file, line) = (property(&nearby(&place.file)), place.line.max(1));
-        format!(
-            "::{kind} file={file},line={line},title={}::{}\n",
-            property(&format!("{headline} ({rule})")),
-            data(text)
-        )
-    };
-    findings.iter().map(line).collect()
+    findings.iter().map(github_command).collect()
 }
 
-/// GitLab's report of code quality.
+fn github_command(annotation: &Finding) -> String {
+    let Finding { rule, headline, text, place, is_error, .. } = annotation;
+    let kind = if *is_error { "error" } else { "warning" };
+    let file = escape_github_property(&nearby(&place.file));
+    let line = place.line.max(1);
+    let title = escape_github_property(&format!("{headline} ({rule})"));
+    format!("::{kind} file={file},line={line},title={title}::{}\n", escape_github_data(text))
+}
+
+fn escape_github_data(text: &str) -> String {
+    text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
+}
+
+fn escape_github_property(text: &str) -> String {
+    escape_github_data(text).replace(':', "%3A").replace(',', "%2C")
+}
+
+/// Renders a GitLab Code Quality report.
 pub(super) fn gitlab(findings: &[Finding]) -> String {
-    let one = |finding: &Finding| {
-        json!({
-            "check_name": finding.rule,
-            "description": format!("{}\n{}", finding.headline, finding.text),
-            "fingerprint": fingerprint(finding),
-            "severity": if finding.is_error { "major" } else { "minor" },
-            "location": { "path": nearby(&finding.place.file), "lines": { "begin": finding.place.line.max(1) } },
-        })
-    };
-    format!("{:#}\n", Value::Array(findings.iter().map(one).collect()))
+    format!("{:#}\n", Value::Array(findings.iter().map(gitlab_issue).collect()))
 }
 
-/// SARIF 2.1.0.
+fn gitlab_issue(annotation: &Finding) -> Value {
+    json!({
+        "check_name": annotation.rule,
+        "description": format!("{}\n{}", annotation.headline, annotation.text),
+        "fingerprint": fingerprint(annotation),
+        "severity": if annotation.is_error { "major" } else { "minor" },
+        "location": {
+            "path": nearby(&annotation.place.file),
+            "lines": { "begin": annotation.place.line.max(1) },
+        },
+    })
+}
+
+/// Renders a SARIF 2.1.0 log.
 pub(super) fn sarif(findings: &[Finding]) -> String {
     let mut rules: Vec<&str> = findings.iter().map(|finding| finding.rule.as_str()).collect();
     rules.sort_unstable();
     rules.dedup();
-    let one = |finding: &Finding| {
-        let region = json!({ "startLine": finding.place.line.max(1), "startColumn": finding.place.column.max(1) });
-        let physical =
-            json!({ "artifactLocation": { "uri": uri(&finding.place.file) }, "region": region });
-        json!({
-            "ruleId": finding.rule,
-            "level": if finding.is_error { "error" } else { "warning" },
-            "message": { "text": format!("{}\n{}", finding.headline, finding.text) },
-            "locations": [{ "physicalLocation": physical }],
-            "partialFingerprints": { "finding/v1": fingerprint(finding) },
-        })
-    };
     let rules: Vec<Value> = rules.into_iter().map(|id| json!({ "id": id })).collect();
-    let driver = json!({ "name": env!("CARGO_PKG_NAME"), "version": env!("CARGO_PKG_VERSION"), "rules": rules });
-    let run = json!({ "tool": { "driver": driver }, "results": findings.iter().map(one).collect::<Vec<_>>() });
-    format!(
-        "{:#}\n",
-        json!({ "$schema": "https://json.schemastore.org/sarif-2.1.0.json", "version": "2.1.0", "runs": [run] })
-    )
+
+    let driver = json!({
+        "name": env!("CARGO_PKG_NAME"),
+        "version": env!("CARGO_PKG_VERSION"),
+        "rules": rules,
+    });
+    let results: Vec<Value> = findings.iter().map(sarif_result).collect();
+    let log = json!({
+        "$schema": "https://json.schemastore.org/sarif-2.1.0.json",
+        "version": "2.1.0",
+        "runs": [{ "tool": { "driver": driver }, "results": results }],
+    });
+    format!("{log:#}\n")
 }
 
-/// The same finding has the same one in the next run, though lines, times and counts differ.
+fn sarif_result(annotation: &Finding) -> Value {
+    let place = &annotation.place;
+    let region = json!({ "startLine": place.line.max(1), "startColumn": place.column.max(1) });
+    let physical = json!({ "artifactLocation": { "uri": uri(&place.file) }, "region": region });
+    json!({
+        "ruleId": annotation.rule,
+        "level": if annotation.is_error { "error" } else { "warning" },
+        "message": { "text": format!("{}\n{}", annotation.headline, annotation.text) },
+        "locations": [{ "physicalLocation": physical }],
+        "partialFingerprints": { "finding/v1": fingerprint(annotation) },
+    })
+}
+
+/// Returns a hash that stays the same in the next run, even if lines, times and counts differ.
 fn fingerprint(finding: &Finding) -> String {
-    let known = format!("{}\n{}\n{}", finding.rule, nearby(&finding.place.file), finding.identity);
-    format!("{:x}", Sha256::digest(known))[..32].to_owned()
+    const HEX_DIGITS: usize = 32;
+
+    let key = format!("{}\n{}\n{}", finding.rule, nearby(&finding.place.file), finding.identity);
+    format!("{:x}", Sha256::digest(key))[..HEX_DIGITS].to_owned()
 }
 
-/// A path as an address; what may not stand there is written in numbers.
+/// Returns a path as a percent-encoded URI.
 fn uri(path: &Path) -> String {
-    let letter = |byte: u8| match byte {
-        b'/' | b'-' | b'_' | b'.' | b'~' => char::from(byte).to_string(),
-        letter if letter.is_ascii_alphanumeric() => char::from(letter).to_string(),
-        other => format!("%{other:02X}"),
-    };
-    nearby(path).bytes().map(letter).collect()
+    nearby(path).bytes().map(percent_encode).collect()
+}
+
+fn percent_encode(byte: u8) -> String {
+    if byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'_' | b'.' | b'~') {
+        char::from(byte).to_string()
+    } else {
+        format!("%{byte:02X}")
+    }
 }
 
 #[cfg(test)]

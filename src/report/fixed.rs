@@ -1,11 +1,12 @@
-//! The reports of `fix`.
+//! Renders the result of `fix` as text or JSON: the fixes, their diff, the findings that remain,
+//! and the verdicts before and after.
 
 use super::{Format, Paint, Style, diagnostic, inert, json, style::plural, survival};
 use crate::verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
 use serde::Serialize;
 use std::{fmt::Write as _, path::PathBuf};
 
-/// What `fix` tried, and the results before and after.
+/// The changes that `fix` tried, and the results before and after.
 #[derive(Debug)]
 pub(crate) struct Fixed {
     pub(crate) fixes: Vec<Tried>,
@@ -15,7 +16,9 @@ pub(crate) struct Fixed {
     pub(crate) dropped: Vec<NotFixed>,
     /// All applied fixes as a unified diff, without secrets.
     pub(crate) diff: String,
+    /// The run before the fixes, then the run after them.
     pub(crate) results: [(Verdict, Ending); 2],
+    /// The files that were changed on disk.
     pub(crate) written: Vec<PathBuf>,
 }
 
@@ -25,10 +28,10 @@ pub(crate) struct Tried {
     pub(crate) finding: Reported,
     /// Why its rollout endangers existing data, and how to migrate. Empty if it is safe.
     pub(crate) migration: Vec<String>,
-    /// What to do once before its rollout.
+    /// Steps to take once before its rollout.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) preparations: Vec<String>,
-    /// It is part of the diff.
+    /// Whether it is part of the diff.
     pub(crate) applied: bool,
 }
 
@@ -47,116 +50,163 @@ pub(crate) const FIXED_FORMATS: &[Format<Fixed>] =
 
 pub(super) fn text(fixed: &Fixed, style: &Style) -> String {
     let mut out = String::new();
-    for Tried { finding: reported, migration, preparations, applied } in &fixed.fixes {
-        let finding = &reported.finding;
-        let done = if finding.basis == Basis::Observed {
-            "fixed"
-        } else {
-            "changed for a prediction that no run has shown"
-        };
-        let (paint, word) = match (applied, migration.is_empty()) {
-            (true, true) => (Paint::Good, done.to_owned()),
-            (true, false) => (Paint::Odd, format!("{done}, UNSAFE for existing data")),
-            (false, _) => {
-                (Paint::Odd, "left out, UNSAFE for existing data; add --unsafe to write it".into())
-            }
-        };
-        let _ = writeln!(
-            out,
-            "{}: {} {}\n    {}",
-            style.paint(paint, word),
-            finding.id,
-            inert(&reported.subject()),
-            inert(&finding.text)
-        );
-        out.extend(migration.iter().map(|step| format!("    migration  {}\n", inert(step))));
-        out.extend(preparations.iter().map(|step| format!("    first      {}\n", inert(step))));
+    for fix in &fixed.fixes {
+        write_fix(&mut out, fix, style);
     }
-    out.extend(
-        fixed
-            .diff
-            .lines()
-            .map(|line| format!("\n{}", inert(line)))
-            .chain((!fixed.diff.is_empty()).then(|| "\n".into())),
-    );
-    let [before, after] =
-        fixed.results.each_ref().map(|(verdict, _)| (verdict.survivals(), verdict.findings()));
-    for redis in after.0.iter().filter(|_| !fixed.diff.is_empty()) {
-        let old = before.0.iter().filter(|old| {
-            (old.system, old.redis) == (redis.system, redis.redis) || before.0.len() == 1
-        });
-        let old: Vec<_> = old.flat_map(|old| survival::rows(old, &before.1)).collect();
-        let system = if after.0.iter().all(|other| other.system == redis.system) {
-            String::new()
-        } else {
-            format!(" in {}", inert(redis.system))
-        };
-        let _ = writeln!(
-            out,
-            "\n{}{system}: before → after",
-            style.paint(Paint::Strong, inert(&survival::name(redis)))
-        );
-        for row in survival::rows(redis, &after.1) {
-            let was = old
-                .iter()
-                .find(|was| was.event == row.event || old.len() == 1)
-                .map_or("not tested", |was| &was.words);
-            let _ =
-                writeln!(out, "  {:20}  {was} → {}", row.event, style.paint(row.paint, &row.words));
-        }
+
+    if !fixed.diff.is_empty() {
+        out.extend(fixed.diff.lines().map(|line| format!("\n{}", inert(line))));
+        out.push('\n');
+        let [(before, _), (after, _)] = &fixed.results;
+        write_comparison(&mut out, before, after, style);
     }
+
     if !fixed.unfixed.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Not fixed"));
         out.push_str(&diagnostic::all(&fixed.unfixed, style));
     }
-    for NotFixed { id, subject, reason, diff } in &fixed.dropped {
-        let mut findings = fixed.unfixed.iter().map(|reported| &reported.finding);
-        let has_advice = findings.any(|finding| {
-            finding.id == *id && finding.subject == *subject && finding.fix.is_some()
-        });
-        let service = fixed
-            .unfixed
-            .iter()
-            .find(|reported| reported.finding.subject == *subject && reported.of_compose);
-        let (of_compose, subject) =
-            service.map_or_else(|| (false, subject.clone()), |reported| (true, reported.subject()));
-        let next = match (diff.is_empty(), has_advice) {
-            (false, _) => " This change was dropped:",
-            (true, true) => " Make the change above by hand.",
-            (true, false) => " Correct it by hand.",
-        };
-        let _ = writeln!(
-            out,
-            "\n{}.{next}",
-            inert(&survival::worded(
-                of_compose,
-                &format!("No fix for {id} of {subject}: {reason}")
-            ))
-        );
-        out.extend(diff.lines().map(|line| format!("    {}\n", inert(line))));
+    for dropped in &fixed.dropped {
+        write_not_fixed(&mut out, dropped, &fixed.unfixed);
     }
-    let files = match (&fixed.written[..], fixed.diff.is_empty()) {
-        (_, true) if fixed.results[1].1.exit == Exit::Violated => "No file was changed.".into(),
-        _ if fixed.results[1].1.exit == Exit::Interrupted => "No file was changed.".into(),
-        (_, true) if fixed.unfixed.is_empty() && fixed.fixes.is_empty() => {
-            "No finding calls for a change.".into()
-        }
-        (_, true) => "No file was changed.".into(),
-        ([], false) => "No file was changed; add --write.".into(),
-        (written, false) => format!("Wrote {}.", plural(written.len(), "file")),
-    };
+
+    let files = describe_written_files(fixed);
     let [before, after] =
         fixed.results.each_ref().map(|(_, ending)| inert(&ending.line(|words| words)));
     format!("{out}\n{files}\nbefore: {before}\nafter:  {after}\n").trim_start().to_owned()
 }
 
+/// Writes the status of a fix, its finding, and the steps that its rollout needs.
+fn write_fix(out: &mut String, fix: &Tried, style: &Style) {
+    let Tried { finding: reported, migration, preparations, applied } = fix;
+    let finding = &reported.finding;
+    let done = if finding.basis == Basis::Observed {
+        "fixed"
+    } else {
+        "changed for a prediction that no run has shown"
+    };
+    let (paint, status) = if !*applied {
+        (Paint::Odd, "left out, UNSAFE for existing data; add --unsafe to write it".to_owned())
+    } else if migration.is_empty() {
+        (Paint::Good, done.to_owned())
+    } else {
+        (Paint::Odd, format!("{done}, UNSAFE for existing data"))
+    };
+
+    let _ = writeln!(
+        out,
+        "{}: {} {}\n    {}",
+        style.paint(paint, status),
+        finding.id,
+        inert(&reported.subject()),
+        inert(&finding.text)
+    );
+    out.extend(migration.iter().map(|step| format!("    migration  {}\n", inert(step))));
+    out.extend(preparations.iter().map(|step| format!("    first      {}\n", inert(step))));
+}
+
+/// Writes a table for each Redis with the result of each event before and after the fixes.
+fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: &Style) {
+    let old_survivals = before.survivals();
+    let old_findings = before.findings();
+    let new_survivals = after.survivals();
+    let new_findings = after.findings();
+
+    for redis in &new_survivals {
+        let mut old_rows = Vec::new();
+        for old in &old_survivals {
+            let is_same_redis = old.system == redis.system && old.redis == redis.redis;
+            if is_same_redis || old_survivals.len() == 1 {
+                old_rows.extend(survival::rows(old, &old_findings));
+            }
+        }
+
+        let has_one_system = new_survivals.iter().all(|other| other.system == redis.system);
+        let system =
+            if has_one_system { String::new() } else { format!(" in {}", inert(redis.system)) };
+        let name = style.paint(Paint::Strong, inert(&survival::name(redis)));
+        let _ = writeln!(out, "\n{name}{system}: before → after");
+
+        for row in survival::rows(redis, &new_findings) {
+            let old_row = old_rows.iter().find(|old| old.event == row.event || old_rows.len() == 1);
+            let was = old_row.map_or("not tested", |old| &old.words);
+            let now = style.paint(row.paint, &row.words);
+            let _ = writeln!(out, "  {:20}  {was} → {now}", row.event);
+        }
+    }
+}
+
+/// Writes why a finding has no fix, and the dropped change or else the user's next step.
+fn write_not_fixed(out: &mut String, dropped: &NotFixed, unfixed: &[Reported]) {
+    let NotFixed { id, subject, reason, diff } = dropped;
+    let has_advice = unfixed
+        .iter()
+        .map(|reported| &reported.finding)
+        .any(|finding| finding.id == *id && finding.subject == *subject && finding.fix.is_some());
+    let next = if !diff.is_empty() {
+        " This change was dropped:"
+    } else if has_advice {
+        " Make the change above by hand."
+    } else {
+        " Correct it by hand."
+    };
+
+    let compose_service =
+        unfixed.iter().find(|reported| reported.finding.subject == *subject && reported.of_compose);
+    let subject = match compose_service {
+        Some(reported) => reported.subject(),
+        None => subject.clone(),
+    };
+    let message = format!("No fix for {id} of {subject}: {reason}");
+
+    let _ =
+        writeln!(out, "\n{}.{next}", inert(&survival::worded(compose_service.is_some(), &message)));
+    out.extend(diff.lines().map(|line| format!("    {}\n", inert(line))));
+}
+
+/// Returns the sentence that says whether files were changed.
+fn describe_written_files(fixed: &Fixed) -> String {
+    let [_, (_, after)] = &fixed.results;
+    if after.exit == Exit::Interrupted {
+        return "No file was changed.".into();
+    }
+
+    if fixed.diff.is_empty() {
+        let has_no_findings = fixed.unfixed.is_empty() && fixed.fixes.is_empty();
+        if has_no_findings && after.exit != Exit::Violated {
+            return "No finding calls for a change.".into();
+        }
+        return "No file was changed.".into();
+    }
+
+    if fixed.written.is_empty() {
+        "No file was changed; add --write.".into()
+    } else {
+        format!("Wrote {}.", plural(fixed.written.len(), "file"))
+    }
+}
+
 fn as_json(fixed: &Fixed, _: &Style) -> String {
-    let [before, after] = fixed.results.each_ref().map(|(verdict, ending)| {
-        serde_json::json!({"exit": json::exit(ending), "findings": verdict.findings(), "survival": verdict.survivals()})
-    });
+    let [before, after] =
+        fixed.results.each_ref().map(|(verdict, ending)| result_json(verdict, ending));
     let report = serde_json::json!({
-        "schema": json::SCHEMA, "tool": json::tool(crate::base::build::VERSION), "exit": after["exit"], "fixes": fixed.fixes,
-        "unfixed": fixed.unfixed, "not_fixed": fixed.dropped, "diff": fixed.diff, "written": fixed.written, "before": before, "after": after,
+        "schema": json::SCHEMA,
+        "tool": json::tool(crate::base::build::VERSION),
+        "exit": after["exit"],
+        "fixes": fixed.fixes,
+        "unfixed": fixed.unfixed,
+        "not_fixed": fixed.dropped,
+        "diff": fixed.diff,
+        "written": fixed.written,
+        "before": before,
+        "after": after,
     });
     format!("{report:#}\n")
+}
+
+fn result_json(verdict: &Verdict, ending: &Ending) -> serde_json::Value {
+    serde_json::json!({
+        "exit": json::exit(ending),
+        "findings": verdict.findings(),
+        "survival": verdict.survivals(),
+    })
 }

@@ -1,5 +1,4 @@
-//! The report for programs: JSON with a schema number that moves when a field changes its meaning
-//! or goes.
+//! Renders the JSON report of `verify`, and the parts that all JSON reports share.
 
 use super::{
     Run,
@@ -14,7 +13,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Moves when a field changes its meaning or goes; new fields do not move it.
+/// The schema version. It increases when a field changes its meaning or is removed, but not when
+/// one is added.
 pub(super) const SCHEMA: u32 = 1;
 
 /// Writes the whole report.
@@ -42,6 +42,8 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
         "survival": verdict.survivals(),
         "remarks": verdict.remarks,
     });
+
+    // These fields are omitted where they do not apply.
     if let Some(shard) = &verdict.shard {
         report["run"]["shard"] = json!(shard.name);
     }
@@ -51,12 +53,15 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
     if !coverage.is_empty() {
         report["documents"] = super::coverage::json(coverage);
     }
-    if let events @ [_, ..] = &run.not_run()[..] {
-        report["not_run"] = json!(events);
+    let not_run = run.not_run();
+    if !not_run.is_empty() {
+        report["not_run"] = json!(not_run);
     }
+
     report["counts"]["blocked"] = verdict.blocked().into();
     for (index, guarantee) in verdict.guarantees().iter().enumerate() {
-        if let qualifiers @ [_, ..] = &guarantee.qualifiers()[..] {
+        let qualifiers = guarantee.qualifiers();
+        if !qualifiers.is_empty() {
             report["guarantees"][index]["qualifiers"] = json!(qualifiers);
         }
         if let Some(scenario) = guarantee.blocked_by() {
@@ -88,11 +93,15 @@ fn problem(problem: &Problem<'_, '_>) -> Value {
     entry
 }
 
-/// `version` is the package's alone. The digest is known only of this build, not of a run that a
-/// caller of the library made up.
+/// Describes this program. If `version` is this build's, the package's version and the build's
+/// digest get a field each. A run that a caller of the library constructed has no known digest.
 pub(super) fn tool(version: &str) -> Value {
     if version == build::VERSION {
-        return json!({ "name": env!("CARGO_PKG_NAME"), "version": env!("CARGO_PKG_VERSION"), "build": build::DIGEST });
+        return json!({
+            "name": env!("CARGO_PKG_NAME"),
+            "version": env!("CARGO_PKG_VERSION"),
+            "build": build::DIGEST,
+        });
     }
     json!({ "name": env!("CARGO_PKG_NAME"), "version": version })
 }

@@ -1,5 +1,5 @@
-//! JUnit XML as Jenkins' schema (junit-10.xsd) and GitLab read it: a suite for each document, a
-//! case for each scenario.
+//! Renders results as JUnit XML, in the form that Jenkins (junit-10.xsd) and GitLab read: a suite
+//! for each feature, and a test case for each scenario.
 
 use super::{
     Compared, Predicted, Run, Style,
@@ -10,6 +10,7 @@ use super::{
 };
 use crate::verdicts::{
     Outcome, Reported, ScenarioResult,
+    change::Change,
     finding::Severity,
     rule_ids,
     survival::{Event, Survival},
@@ -20,232 +21,299 @@ use quick_junit::{
 };
 use std::collections::BTreeMap;
 
-/// Writes the report of `verify`.
+/// Renders the report of `verify`.
 pub(super) fn render(run: &Run, _: &Style) -> String {
     let mut report = Report::new("redis-conformance");
     report.set_time(run.took);
     let results = Results::of(&run.verdict);
     let problems = results.problems();
-    let mut documents: Vec<Vec<&ScenarioResult>> = Vec::new();
-    for scenario in &run.verdict.scenarios {
-        match documents.iter_mut().find(|known| {
-            (&known[0].system, &known[0].feature) == (&scenario.system, &scenario.feature)
-        }) {
-            Some(scenarios) => scenarios.push(scenario),
-            None => documents.push(vec![scenario]),
-        }
+
+    for scenarios in group_by_feature(&run.verdict.scenarios) {
+        report.add_test_suite(feature_suite(&scenarios, run, &problems));
     }
-    for scenarios in documents {
-        let mut suite =
-            TestSuite::new(format!("{} · {}", scenarios[0].system, scenarios[0].feature));
-        suite.set_time(scenarios.iter().map(|scenario| scenario.took).sum());
-        suite.extra.insert("timestamp".into(), run.started.as_str().into());
-        suite.extra.insert("file".into(), scenarios[0].place.file.display().to_string().into());
-        let properties =
-            [("run", &run.id), ("target", &run.target), ("version", &run.version)].into_iter();
-        let properties =
-            properties.chain(run.verdict.remarks.iter().map(|remark| ("remark", remark)));
-        suite.add_properties(properties.map(|(name, value)| (name, value.as_str())));
-        suite.add_test_cases(
-            scenarios.iter().map(|scenario| scenario_case(scenario, run, &problems)),
-        );
-        report.add_test_suite(suite);
-    }
+
+    let build_errors = run.verdict.build_errors();
     let others = run.verdict.other_findings.iter().filter(|reported| !reported.finding.is_hint);
-    for Reported { system, finding, .. } in run.verdict.build_errors().iter().chain(others) {
-        let is_of_build =
-            finding.repaired_in_copy && finding.id == rule_ids::MANIFESTS_DO_NOT_START;
-        let name = if is_of_build {
-            format!("{} builds", finding.subject)
-        } else {
-            format!("{}: {}", finding.subject, finding.id)
-        };
-        let headline = problems::of_finding(&problems, system, finding)
-            .map_or_else(|| finding.title(), Problem::headline);
-        let mut suite = TestSuite::new(system.as_str());
-        suite.add_test_case(if finding.severity == Severity::Error {
-            let mut status = Status::non_success(Failure);
-            status.set_type("violated").set_message(headline).set_description(finding.to_string());
-            case(system, &name, status, &[])
-        } else {
-            case(system, &name, Status::success(), &[headline, finding.to_string()])
-        });
+    for reported in build_errors.iter().chain(others) {
+        let mut suite = TestSuite::new(reported.system.as_str());
+        suite.add_test_case(finding_case(reported, &problems));
         report.add_test_suite(suite);
     }
+
     for exemption in &run.verdict.exemptions {
         let mut status = Status::skipped();
         status.set_type("exempt").set_message(exemption.to_string());
+        let class = format!("{}.{}", exemption.system, exemption.guarantee);
         let mut suite = TestSuite::new(exemption.system.as_str());
-        suite.add_test_case(case(
-            &format!("{}.{}", exemption.system, exemption.guarantee),
-            "exempt",
-            status,
-            &[],
-        ));
+        suite.add_test_case(case(&class, "exempt", status, &[]));
         report.add_test_suite(suite);
     }
     xml(&report)
 }
 
-/// Writes the report of `gate`: a case for each event of a Redis and for each guarantee.
+/// Groups scenarios by system and feature, in the order of their first appearance.
+fn group_by_feature(scenarios: &[ScenarioResult]) -> Vec<Vec<&ScenarioResult>> {
+    let mut groups: Vec<Vec<&ScenarioResult>> = Vec::new();
+    for scenario in scenarios {
+        let existing = groups.iter_mut().find(|group| {
+            group[0].system == scenario.system && group[0].feature == scenario.feature
+        });
+        match existing {
+            Some(group) => group.push(scenario),
+            None => groups.push(vec![scenario]),
+        }
+    }
+    groups
+}
+
+/// Returns the suite for the scenarios of one feature, of which there must be at least one.
+fn feature_suite(
+    scenarios: &[&ScenarioResult],
+    run: &Run,
+    problems: &[Problem<'_, '_>],
+) -> TestSuite {
+    let first = scenarios[0];
+    let mut suite = TestSuite::new(format!("{} · {}", first.system, first.feature));
+    suite.set_time(scenarios.iter().map(|scenario| scenario.took).sum());
+    suite.extra.insert("timestamp".into(), run.started.as_str().into());
+    suite.extra.insert("file".into(), first.place.file.display().to_string().into());
+
+    let mut properties = vec![
+        ("run", run.id.as_str()),
+        ("target", run.target.as_str()),
+        ("version", run.version.as_str()),
+    ];
+    properties.extend(run.verdict.remarks.iter().map(|remark| ("remark", remark.as_str())));
+    suite.add_properties(properties);
+
+    suite.add_test_cases(scenarios.iter().map(|scenario| scenario_case(scenario, run, problems)));
+    suite
+}
+
+/// Returns the test case for a finding that belongs to no scenario.
+fn finding_case(reported: &Reported, problems: &[Problem<'_, '_>]) -> TestCase {
+    let Reported { system, finding, .. } = reported;
+    let is_build_error = finding.repaired_in_copy && finding.id == rule_ids::MANIFESTS_DO_NOT_START;
+    let name = if is_build_error {
+        format!("{} builds", finding.subject)
+    } else {
+        format!("{}: {}", finding.subject, finding.id)
+    };
+    let headline = match problems::of_finding(problems, system, finding) {
+        Some(problem) => problem.headline(),
+        None => finding.title(),
+    };
+
+    if finding.severity == Severity::Error {
+        let mut status = Status::non_success(Failure);
+        status.set_type("violated").set_message(headline).set_description(finding.to_string());
+        case(system, &name, status, &[])
+    } else {
+        case(system, &name, Status::success(), &[headline, finding.to_string()])
+    }
+}
+
+/// Renders the report of `gate`: a case for each event of a Redis and for each guarantee.
 pub(super) fn change(compared: &Compared, _: &Style) -> String {
-    let (changes, mut suite) = (
-        &compared.changes,
-        TestSuite::new(format!("{} compared with {}", compared.head, compared.base)),
-    );
+    let changes = &compared.changes;
+    let mut suite = TestSuite::new(format!("{} compared with {}", compared.head, compared.base));
     let headlines = super::change::headlines(compared);
     for change in &changes.changes {
-        let mut status = match change.turn {
-            turn if turn.fails(compared.strict) => Status::non_success(Failure),
-            turn if turn.is_open() => Status::skipped(),
-            _ => Status::success(),
-        };
-        status.set_message(turned(changes, change)).set_description(change.why.join("\n"));
-        if change.turn.fails(compared.strict) {
-            status.set_type("worse");
-        }
-        let lines = |&index: &usize| {
-            [headlines[index].clone(), changes.findings[index].finding.to_string()]
-        };
-        let findings: Vec<String> = change.findings.iter().flat_map(lines).collect();
-        suite.add_test_case(case(
-            &change.system,
-            &format!("{}: {}", change.subject, change.what),
-            status,
-            &findings,
-        ));
+        suite.add_test_case(change_case(change, compared, &headlines));
     }
-    let undecided =
-        changes.undecided.iter().map(|reason| ("not tested", Status::skipped(), reason));
-    let not_run = changes.not_run.iter().map(|left| ("not run", Status::skipped(), &left.system));
-    let error =
-        changes.error.iter().map(|error| ("not tested", Status::non_success(Error), &error.reason));
-    for (name, mut status, reason) in undecided.chain(not_run).chain(error) {
-        status.set_message(reason.as_str());
-        suite.add_test_case(case("gate", name, status, &[]));
+
+    for reason in &changes.undecided {
+        suite.add_test_case(gate_case("not tested", Status::skipped(), reason));
+    }
+    for omitted in &changes.not_run {
+        suite.add_test_case(gate_case("not run", Status::skipped(), &omitted.system));
+    }
+    if let Some(error) = &changes.error {
+        suite.add_test_case(gate_case("not tested", Status::non_success(Error), &error.reason));
     }
     xml(Report::new("redis-conformance gate").add_test_suite(suite))
 }
 
-/// Writes the report of `check`: a case for each finding, and one for the check as a whole.
+/// Returns the test case for one compared result. `headlines` has an entry for each finding.
+fn change_case(change: &Change, compared: &Compared, headlines: &[String]) -> TestCase {
+    let changes = &compared.changes;
+    let fails = change.turn.fails(compared.strict);
+    let mut status = if fails {
+        Status::non_success(Failure)
+    } else if change.turn.is_open() {
+        Status::skipped()
+    } else {
+        Status::success()
+    };
+    status.set_message(turned(changes, change)).set_description(change.why.join("\n"));
+    if fails {
+        status.set_type("worse");
+    }
+
+    let mut output = Vec::new();
+    for &index in &change.findings {
+        output.push(headlines[index].clone());
+        output.push(changes.findings[index].finding.to_string());
+    }
+    case(&change.system, &format!("{}: {}", change.subject, change.what), status, &output)
+}
+
+/// Returns a test case for something that the gate could not compare.
+fn gate_case(name: &str, mut status: Status, reason: &str) -> TestCase {
+    status.set_message(reason);
+    case("gate", name, status, &[])
+}
+
+/// Renders the report of `check`: a case for each finding, and one for the check as a whole.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     const NAME: &str = "redis-conformance check";
     let mut suite = TestSuite::new(NAME);
     suite.add_test_case(case("check", &predicted.exit().reason, Status::success(), &[]));
+
     let numbers = shared::numbers(&predicted.findings);
     for (index, reported) in predicted.findings.iter().enumerate() {
         let headline = shared::headline(reported, numbers.get(&index));
-        let (name, text) = (
-            format!("{}: {}", reported.finding.subject, reported.finding.id),
-            reported.finding.to_string(),
-        );
-        suite.add_test_case(if predicted.fails(reported) {
+        let name = format!("{}: {}", reported.finding.subject, reported.finding.id);
+        let text = reported.finding.to_string();
+        let test_case = if predicted.fails(reported) {
             let mut status = Status::non_success(Failure);
             status.set_message(headline).set_description(text);
             case(&reported.system, &name, status, &[])
         } else {
             case(&reported.system, &name, Status::success(), &[headline, text])
-        });
+        };
+        suite.add_test_case(test_case);
     }
     xml(Report::new(NAME).add_test_suite(suite))
 }
 
-/// What a passed scenario shows to be lost at an event that every Redis must survive.
-fn lost<'s>(scenario: &'s ScenarioResult, required: &[Event]) -> Option<&'s Survival> {
-    let survival =
-        scenario.survival.as_deref().filter(|survival| required.contains(&survival.event))?;
-    (scenario.outcome == Outcome::Passed && survival.loses()).then_some(survival)
+/// Returns the result of a passed scenario that lost writes in one of the `required` events.
+fn required_loss<'s>(scenario: &'s ScenarioResult, required: &[Event]) -> Option<&'s Survival> {
+    let survival = scenario.survival.as_deref()?;
+    let is_required = required.contains(&survival.event);
+    if is_required && scenario.outcome == Outcome::Passed && survival.loses() {
+        Some(survival)
+    } else {
+        None
+    }
 }
 
-/// `StatefulSet shop/redis pod-deleted: loses; 300 of 300 writes lost; the data directory /data is
-/// an emptyDir (redis.yaml:23)`.
-fn words(survival: &Survival) -> String {
-    let writes = format!("{} of {} writes lost", survival.lost, survival.acknowledged);
-    let in_flight =
-        survival.lost_in_flight().map(|writes| format!("{} lost during the event", writes.lost));
-    let parts = std::iter::once(writes)
-        .chain(in_flight)
-        .chain(survival.causes.iter().map(ToString::to_string))
-        .collect::<Vec<_>>();
+/// Describes the result of an event: `StatefulSet shop/redis pod-deleted: loses; 300 of 300 writes
+/// lost; the data directory /data is an emptyDir (redis.yaml:23)`.
+fn describe_survival(survival: &Survival) -> String {
+    let mut parts = vec![format!("{} of {} writes lost", survival.lost, survival.acknowledged)];
+    if let Some(writes) = survival.lost_in_flight() {
+        parts.push(format!("{} lost during the event", writes.lost));
+    }
+    parts.extend(survival.causes.iter().map(ToString::to_string));
     format!("{} {}: {}; {}", survival.redis, survival.event, survival.fate, parts.join("; "))
 }
 
 fn scenario_case(scenario: &ScenarioResult, run: &Run, problems: &[Problem<'_, '_>]) -> TestCase {
-    let headline = || {
-        problems::of_scenario(problems, scenario)
-            .map_or_else(|| scenario.title(), Problem::headline)
-    };
-    let explained = |mut status: Status, kind: &str, message: &str, step: &str, text: &str| {
-        status
-            .set_type(kind)
-            .set_message(message.lines().next().unwrap_or_default())
-            .set_description(details(scenario, step, text));
-        status
-    };
-    let status = match &scenario.outcome {
-        Outcome::Passed => lost(scenario, &run.required).map_or_else(Status::success, |survival| {
-            let message = format!("--require {}: {}", survival.event, words(survival));
-            explained(Status::non_success(Failure), "lost", &message, "", &message)
-        }),
-        Outcome::Failed { step, message } if scenario.is_blocked() => explained(
-            Status::non_success(Failure),
-            "blocked",
-            &format!("blocked: {}", headline()),
-            step,
-            message,
-        ),
-        Outcome::Failed { step, message } => {
-            explained(Status::non_success(Failure), "violated", &headline(), step, message)
-        }
-        Outcome::Broken { step, message } => {
-            explained(Status::non_success(Error), "broken", &headline(), step, message)
-        }
-        Outcome::Unsupported { capability, reason } => explained(
-            Status::skipped(),
-            "not-proven-here",
-            &format!("not tested: {capability}"),
-            "",
-            reason,
-        ),
-        Outcome::Skipped { reason } => explained(Status::skipped(), "left-out", reason, "", reason),
-    };
-    let fixtures = scenario.fixtures.iter().map(|fixture| format!("with fixture {fixture}"));
-    let survival = scenario
-        .survival
-        .iter()
-        .filter(|survival| !survival.details.only_workers)
-        .map(|survival| words(survival));
-    let findings = run.verdict.findings_of(scenario);
-    let own = findings
-        .iter()
-        .filter_map(|finding| problems::of_finding(problems, &scenario.system, finding));
-    let headlines: BTreeMap<usize, String> =
-        own.map(|problem| (problem.number, problem.headline())).collect();
-    let output: Vec<String> = survival
-        .chain(headlines.into_values())
-        .chain(super::caveats::log(&run.verdict, scenario))
-        .chain(fixtures)
-        .collect();
+    let status = scenario_status(scenario, run, problems);
+    let output = scenario_output(scenario, run, problems);
     let repetition =
         if scenario.repetition > 1 { format!(" #{}", scenario.repetition) } else { String::new() };
     let name = format!("{}: {}{repetition}", scenario.promise, scenario.scenario);
-    let mut case =
-        case(&format!("{}.{}", scenario.system, scenario.guarantee), &name, status, &output);
+    let class = format!("{}.{}", scenario.system, scenario.guarantee);
+
+    let mut case = case(&class, &name, status, &output);
     case.set_time(scenario.took);
     case
+}
+
+fn scenario_status(scenario: &ScenarioResult, run: &Run, problems: &[Problem<'_, '_>]) -> Status {
+    match &scenario.outcome {
+        Outcome::Passed => {
+            let Some(survival) = required_loss(scenario, &run.required) else {
+                return Status::success();
+            };
+            let message = format!("--require {}: {}", survival.event, describe_survival(survival));
+            explain(Status::non_success(Failure), "lost", &message, details(scenario, "", &message))
+        }
+        Outcome::Failed { step, message } => {
+            let headline = scenario_headline(scenario, problems);
+            let description = details(scenario, step, message);
+            let status = Status::non_success(Failure);
+            if scenario.is_blocked() {
+                explain(status, "blocked", &format!("blocked: {headline}"), description)
+            } else {
+                explain(status, "violated", &headline, description)
+            }
+        }
+        Outcome::Broken { step, message } => {
+            let headline = scenario_headline(scenario, problems);
+            let description = details(scenario, step, message);
+            explain(Status::non_success(Error), "broken", &headline, description)
+        }
+        Outcome::Unsupported { capability, reason } => {
+            let message = format!("not tested: {capability}");
+            explain(Status::skipped(), "not-proven-here", &message, details(scenario, "", reason))
+        }
+        Outcome::Skipped { reason } => {
+            explain(Status::skipped(), "left-out", reason, details(scenario, "", reason))
+        }
+    }
+}
+
+/// Adds a type, the first line of `message` and a description to a status.
+fn explain(mut status: Status, kind: &str, message: &str, description: String) -> Status {
+    let first_line = message.lines().next().unwrap_or_default();
+    status.set_type(kind).set_message(first_line).set_description(description);
+    status
+}
+
+fn scenario_headline(scenario: &ScenarioResult, problems: &[Problem<'_, '_>]) -> String {
+    match problems::of_scenario(problems, scenario) {
+        Some(problem) => problem.headline(),
+        None => scenario.title(),
+    }
+}
+
+/// Returns the lines of a scenario's `system-out`.
+fn scenario_output(
+    scenario: &ScenarioResult,
+    run: &Run,
+    problems: &[Problem<'_, '_>],
+) -> Vec<String> {
+    let mut output = Vec::new();
+    if let Some(survival) = &scenario.survival
+        && !survival.details.only_workers
+    {
+        output.push(describe_survival(survival));
+    }
+
+    // Each problem is named once, in the order of the numbers.
+    let mut headlines = BTreeMap::new();
+    for finding in &run.verdict.findings_of(scenario) {
+        if let Some(problem) = problems::of_finding(problems, &scenario.system, finding) {
+            headlines.insert(problem.number, problem.headline());
+        }
+    }
+    output.extend(headlines.into_values());
+
+    output.extend(super::caveats::log(&run.verdict, scenario));
+    output.extend(scenario.fixtures.iter().map(|fixture| format!("with fixture {fixture}")));
+    output
 }
 
 fn case(class: &str, name: &str, status: Status, output: &[String]) -> TestCase {
     let mut case = TestCase::new(name, status);
     case.set_classname(class);
-    case.system_out = (!output.is_empty()).then(|| output.join("\n").into());
+    if !output.is_empty() {
+        case.system_out = Some(output.join("\n").into());
+    }
     case
 }
 
+/// Describes where and why a scenario ended. `step` and `message` are left out if they are empty.
 fn details(scenario: &ScenarioResult, step: &str, message: &str) -> String {
     let mut lines = vec![scenario.place.to_string()];
-    lines
-        .extend([step, message].into_iter().filter(|line| !line.is_empty()).map(ToOwned::to_owned));
+    for line in [step, message] {
+        if !line.is_empty() {
+            lines.push(line.to_owned());
+        }
+    }
     lines.extend(super::violation::step_lines(scenario).map(|line| format!("feature {line}")));
     lines.extend(scenario.manifests.iter().map(|place| format!("manifest {place}")));
     lines.extend(scenario.evidence.iter().map(|path| format!("evidence {}", nearby(path))));
@@ -257,17 +325,19 @@ fn details(scenario: &ScenarioResult, step: &str, message: &str) -> String {
     reason = "writing to memory cannot fail, and the expression is a constant"
 )]
 fn xml(report: &Report) -> String {
-    // Jenkins' schema has no `skipped` on the root, and XML cannot hold these two characters.
-    let xml = report.to_string().expect("XML").replacen(
-        &format!(r#" skipped="{}""#, report.skipped),
-        "",
-        1,
-    );
+    let xml = report.to_string().expect("XML");
+
+    // Jenkins' schema has no `skipped` on the root.
+    let xml = xml.replacen(&format!(r#" skipped="{}""#, report.skipped), "", 1);
+
+    // XML cannot hold these two characters.
     let xml = xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}");
-    // These attributes come first in released reports, which scripts may search as text.
-    let second = regex::Regex::new(r#"(<[a-z]+)( [a-z]+="[^"]*")( (?:classname|type)="[^"]*")"#)
-        .expect("an expression");
-    second.replace_all(&xml, "$1$3$2").into_owned()
+
+    // `classname` and `type` come first in released reports, which scripts may search as text.
+    let second_attribute =
+        regex::Regex::new(r#"(<[a-z]+)( [a-z]+="[^"]*")( (?:classname|type)="[^"]*")"#)
+            .expect("an expression");
+    second_attribute.replace_all(&xml, "$1$3$2").into_owned()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What stays up after a run, and the command lines with which a person looks at it.
+//! Lists the scenarios that `--keep` leaves running, with the commands for inspecting them.
 
 use super::{
     Style,
@@ -8,38 +8,38 @@ use super::{
 use crate::verdicts::{Outcome, ScenarioResult};
 use std::fmt::Write as _;
 
-/// Scenarios that stay up.
+/// The scenarios that `--keep` leaves running after a run.
 #[derive(Clone, Debug)]
 pub struct Staying {
-    /// Each of them.
+    /// The scenarios that are still running.
     pub scenarios: Vec<Stay>,
-    /// How many that did not hold were taken down all the same.
+    /// The number of scenarios that did not hold but were taken down anyway.
     pub let_go: usize,
-    /// How many may be kept.
+    /// The maximum number of scenarios to keep.
     pub most: usize,
-    /// The process that a signal ends.
+    /// The id of the process to signal in order to end them.
     pub process: Option<i32>,
 }
 
-/// One scenario that stays up.
+/// A scenario that is left running.
 #[derive(Clone, Debug)]
 pub struct Stay {
-    /// What became of it.
+    /// The scenario's result.
     pub result: ScenarioResult,
-    /// How to look at it.
+    /// The commands for inspecting it.
     pub ways: Vec<Way>,
 }
 
-/// One way to look at it.
+/// A command for inspecting a scenario that is left running.
 #[derive(Clone, Debug)]
 pub struct Way {
-    /// What it shows: `all pods`.
+    /// A label for the command's output, such as `all pods`.
     pub shows: &'static str,
     /// The command line, or why there is none and how to get it.
     pub command: Result<String, String>,
 }
 
-/// Says what stays up, how to look at it and how to end it.
+/// Renders the scenarios that are left running, how to inspect them and how to end them.
 #[must_use]
 pub fn staying_text(staying: &Staying, style: &Style) -> String {
     let mut out = String::new();
@@ -50,40 +50,18 @@ pub fn staying_text(staying: &Staying, style: &Style) -> String {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, why));
         return out;
     }
+
     let stay = if scenarios.len() == 1 { "stays" } else { "stay" };
     let title = format!(
         "{} {stay} up, for you to look at from another terminal",
         plural(scenarios.len(), "scenario")
     );
     let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
-    for Stay { result, ways } in scenarios {
-        let (sign, paint) = sign(result.outcome.standing());
-        let name = harmless(&result.scenario);
-        let _ = writeln!(
-            out,
-            "\n  {} {}  {name}{}",
-            style.paint(paint, sign),
-            style.paint(Paint::Strong, &result.guarantee),
-            seen(result)
-        );
-        let widest = ways.iter().map(|way| way.shows.chars().count()).max().unwrap_or_default();
-        for Way { shows, command } in ways {
-            // Never cut: a command line is there to be copied.
-            let shown = match command {
-                Ok(command) => harmless(command),
-                Err(reason) => style.paint(
-                    Paint::Odd,
-                    format!("not to be had: {}", harmless(reason).replace('\n', " ")),
-                ),
-            };
-            let _ = writeln!(
-                out,
-                "    {}  {shown}",
-                style.paint(Paint::Quiet, format!("{shows:widest$}"))
-            );
-        }
+    for scenario in scenarios {
+        write_scenario(&mut out, scenario, style);
     }
     out.push('\n');
+
     if *let_go > 0 {
         let _ = writeln!(
             out,
@@ -92,22 +70,52 @@ pub fn staying_text(staying: &Staying, style: &Style) -> String {
             if *let_go == 1 { "was" } else { "were" }
         );
     }
+
     let kill = process.map(|process| format!(", or kill -TERM {process}")).unwrap_or_default();
-    let ends = format!(
+    let how_to_end = format!(
         "They run on as they would in a cluster, probes included. Ctrl-C ends them{kill}; the \
          exit code stays."
     );
-    let _ = writeln!(out, "{}", style.paint(Paint::Strong, ends));
+    let _ = writeln!(out, "{}", style.paint(Paint::Strong, how_to_end));
     out
 }
 
-/// The first line of what it saw.
-fn seen(result: &ScenarioResult) -> String {
-    let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = &result.outcome
-    else {
-        return String::new();
-    };
-    format!(": {}", harmless(message.lines().next().unwrap_or_default()))
+/// Writes a scenario's outcome, and a line for each of its commands.
+fn write_scenario(out: &mut String, scenario: &Stay, style: &Style) {
+    let Stay { result, ways } = scenario;
+    let (sign, paint) = sign(result.outcome.standing());
+    let _ = writeln!(
+        out,
+        "\n  {} {}  {}{}",
+        style.paint(paint, sign),
+        style.paint(Paint::Strong, &result.guarantee),
+        harmless(&result.scenario),
+        failure_suffix(result)
+    );
+
+    let widest = ways.iter().map(|way| way.shows.chars().count()).max().unwrap_or_default();
+    for Way { shows, command } in ways {
+        let label = style.paint(Paint::Quiet, format!("{shows:widest$}"));
+        // A command is never cut, so that it can be copied.
+        let text = match command {
+            Ok(command) => harmless(command),
+            Err(reason) => {
+                let reason = harmless(reason).replace('\n', " ");
+                style.paint(Paint::Odd, format!("not to be had: {reason}"))
+            }
+        };
+        let _ = writeln!(out, "    {label}  {text}");
+    }
+}
+
+/// Returns a colon and the first line of the failure's message. Empty for other outcomes.
+fn failure_suffix(result: &ScenarioResult) -> String {
+    match &result.outcome {
+        Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => {
+            format!(": {}", harmless(message.lines().next().unwrap_or_default()))
+        }
+        _ => String::new(),
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The reports of `list`, and what others say of a deployment.
+//! Renders the result of `list`. Its description of a deployment is also used by `check`.
 
 use super::{Format, Paint, Style, command_line, inert, json, remarks::SAME};
 use crate::{
@@ -15,30 +15,32 @@ use crate::{
 use serde::Serialize;
 use std::fmt::Write as _;
 
+/// A deployment that was found, as reports describe it.
 #[derive(Debug, Serialize)]
 pub(crate) struct Listed {
-    /// As the field `system` of its findings.
+    /// The name that its findings have in their field `system`.
     pub(super) name: String,
-    /// Where it is.
+    /// The location of its manifests.
     pub(super) path: String,
     pub(super) kind: String,
     pub(super) redis: Vec<String>,
     /// The overlays that give the same Redis.
     pub(super) same: Vec<String>,
-    /// What in it cannot run, each with the reason.
+    /// The parts that cannot run, each with the reason.
     untested: Vec<String>,
-    /// What each Redis keeps, and who reaches it.
+    /// For each Redis, the data that it keeps and the clients that reach it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) outlook: Vec<Outlook>,
     /// The settings that the manifests do not show, with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) unknown: Vec<String>,
-    /// What each Redis is used for, with the evidence.
+    /// The purpose of each Redis, with the evidence.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) uses: Vec<String>,
     /// The connections to addresses outside the manifests.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) external: Vec<String>,
+    /// The `verify` command that tests it.
     command: String,
 }
 
@@ -47,10 +49,9 @@ impl Listed {
         Self::with_options(deployment, &[])
     }
 
-    fn with_options(
-        Deployment { name, candidate, loaded, redis, same, .. }: &Deployment,
-        options: &[String],
-    ) -> Self {
+    /// `options` are appended to the deployment's `verify` command.
+    fn with_options(deployment: &Deployment, options: &[String]) -> Self {
+        let Deployment { name, candidate, loaded, redis, same, .. } = deployment;
         let untested = match loaded {
             Ok((_, releases)) => releases
                 .untested
@@ -59,7 +60,12 @@ impl Listed {
                 .collect(),
             Err(error) => vec![error.to_string()],
         };
+
         let arguments = candidate.arguments();
+        let mut words = vec!["verify"];
+        words.extend(arguments.iter().chain(options).map(String::as_str));
+        let command = command_line(words.into_iter());
+
         Self {
             name: name.clone(),
             path: candidate.name(),
@@ -71,9 +77,7 @@ impl Listed {
             unknown: Vec::new(),
             uses: Vec::new(),
             external: Vec::new(),
-            command: command_line(
-                ["verify"].into_iter().chain(arguments.iter().chain(options).map(String::as_str)),
-            ),
+            command,
         }
     }
 
@@ -86,24 +90,30 @@ impl Listed {
         config: &Config,
         redactor: &Redactor,
     ) {
-        let uses = roles.redis.iter().filter_map(|redis| {
-            Some((set.get(&redis.server.id.workload)?, config.usage(applications, redis).purpose?))
-        });
-        self.uses = uses
-            .map(|(redis, purpose)| redactor.text(&format!("{} is {purpose}", redis.subject())))
-            .collect();
-        let servers = roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload));
-        let for_development =
-            servers.filter(|redis| redis.development() == Some(Development::Named));
-        self.uses.extend(
-            for_development.map(|redis| format!("{} is for development or tests", redis.subject())),
-        );
+        self.uses.clear();
+        for redis in &roles.redis {
+            if let Some(workload) = set.get(&redis.server.id.workload)
+                && let Some(purpose) = config.usage(applications, redis).purpose
+            {
+                self.uses.push(redactor.text(&format!("{} is {purpose}", workload.subject())));
+            }
+        }
+        for redis in &roles.redis {
+            if let Some(workload) = set.get(&redis.server.id.workload)
+                && workload.development() == Some(Development::Named)
+            {
+                self.uses.push(format!("{} is for development or tests", workload.subject()));
+            }
+        }
+
         for connection in &applications.connections {
-            let named = |what: &str| {
-                redactor.text(&format!("{} of {}: {what}", connection.setting, connection.client()))
-            };
-            self.unknown.extend(connection.unknown.as_deref().map(named));
-            self.external.extend(connection.is_external.then(|| named(&connection.address)));
+            let name = format!("{} of {}", connection.setting, connection.client());
+            if let Some(reason) = &connection.unknown {
+                self.unknown.push(redactor.text(&format!("{name}: {reason}")));
+            }
+            if connection.is_external {
+                self.external.push(redactor.text(&format!("{name}: {}", connection.address)));
+            }
         }
     }
 
@@ -125,10 +135,14 @@ impl Listed {
 
 /// A remark on the overlays that did not run; `None` if there are none.
 pub(crate) fn same_redis(name: &str, same: &[Candidate]) -> Option<String> {
+    if same.is_empty() {
+        return None;
+    }
     let names: Vec<String> = same.iter().map(Candidate::name).collect();
-    (!names.is_empty()).then(|| format!("{name} {SAME} {}", names.join(", ")))
+    Some(format!("{name} {SAME} {}", names.join(", ")))
 }
 
+/// The result of `list`: the deployments with a Redis, and a line for each path without one.
 #[derive(Debug)]
 pub(crate) struct Listing {
     deployments: Vec<Listed>,
@@ -157,19 +171,22 @@ fn text(listing: &Listing, style: &Style) -> String {
         if !deployment.same.is_empty() {
             let _ = writeln!(out, "  same Redis: {}", inert(&deployment.same.join(", ")));
         }
-        out.extend(deployment.untested.iter().map(|reason| {
-            format!("  not tested: {}\n", inert(reason.lines().next().unwrap_or_default()))
-        }));
+        for reason in &deployment.untested {
+            let first_line = reason.lines().next().unwrap_or_default();
+            let _ = writeln!(out, "  not tested: {}", inert(first_line));
+        }
         let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, inert(&deployment.command)));
     }
     out.extend(listing.without_redis.iter().map(|line| format!("{}\n", inert(line))));
     out
 }
 
-fn as_json(Listing { deployments, without_redis }: &Listing, _: &Style) -> String {
-    let tool = json::tool(crate::base::build::VERSION);
-    format!(
-        "{:#}\n",
-        serde_json::json!({"schema": json::SCHEMA, "tool": tool, "deployments": deployments, "without_redis": without_redis})
-    )
+fn as_json(listing: &Listing, _: &Style) -> String {
+    let report = serde_json::json!({
+        "schema": json::SCHEMA,
+        "tool": json::tool(crate::base::build::VERSION),
+        "deployments": listing.deployments,
+        "without_redis": listing.without_redis,
+    });
+    format!("{report:#}\n")
 }

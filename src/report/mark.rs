@@ -1,5 +1,5 @@
-//! The outcome of a guarantee, a scenario or an event as a sign, a word and a colour. The terminal
-//! and the page share them.
+//! The sign, word and colour for the outcome of a guarantee, a scenario or an event. The terminal
+//! and the HTML report share them.
 
 use super::style::Paint;
 use crate::verdicts::{
@@ -8,7 +8,7 @@ use crate::verdicts::{
 };
 use maud::{Markup, html};
 
-/// In the order of the bar.
+/// An outcome as reports show it. The variants are in the order of the HTML report's summary bar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mark {
     Violated,
@@ -37,18 +37,22 @@ impl Mark {
         }
     }
 
-    /// The mark of scenarios that together have this standing. No tick stands beside a loss.
+    /// Returns the mark of scenarios that together have this standing. Scenarios that lose writes
+    /// never get a tick, even if they pass.
     pub(super) fn of(standing: Standing, scenarios: &[&ScenarioResult]) -> Self {
-        let events = || scenarios.iter().filter_map(|scenario| scenario.survival.as_deref());
-        let loses =
-            events().any(|event| event.fate == Fate::Loses || event.lost_in_flight().is_some());
-        let warns = events().any(Survival::stays_down)
+        let events: Vec<&Survival> =
+            scenarios.iter().filter_map(|scenario| scenario.survival.as_deref()).collect();
+        let loses = events
+            .iter()
+            .any(|event| event.fate == Fate::Loses || event.lost_in_flight().is_some());
+        let warns = events.iter().copied().any(Survival::stays_down)
             || scenarios.iter().any(|scenario| !scenario.findings.is_empty());
         // The scenario of an event that the manifests rule out passes.
-        let untested = events().filter(|event| event.is_untested()).count();
+        let untested = events.iter().filter(|event| event.is_untested()).count();
         let is_blocked = scenarios
             .iter()
             .all(|scenario| scenario.is_blocked() || scenario.outcome.standing() != standing);
+
         match standing {
             Standing::Violated if is_blocked => Self::Blocked,
             Standing::Holds if loses => Self::Loses,
@@ -59,6 +63,7 @@ impl Mark {
         }
     }
 
+    /// Returns the CSS class in the HTML report.
     pub(super) fn class(self) -> &'static str {
         match self {
             Self::Violated => "violated",

@@ -1,5 +1,9 @@
-//! A run as Cucumber Messages, one JSON object a line, for everything that reads runs of Gherkin:
-//! <https://github.com/cucumber/messages>.
+//! Renders a run as [Cucumber Messages](https://github.com/cucumber/messages), one JSON object per
+//! line, which Cucumber's reporting tools read.
+//!
+//! The protocol describes a scenario three times: as a node of a Gherkin document, as a "pickle"
+//! (the scenario compiled for running) and as a test case. These refer to each other by ids, which
+//! are built here from the positions of the document, the guarantee, the scenario and the step.
 
 use super::{Run, Style};
 use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
@@ -12,10 +16,10 @@ use std::{
 /// The version of the format that is written.
 const PROTOCOL: &str = "27.0.0";
 
-/// A step as a reader sees it.
-struct Step<'s> {
+/// A step with its result, in the terms of the protocol.
+struct MessageStep<'s> {
     keyword: &'s str,
-    /// What it is for; `And` is for the same as the step before it.
+    /// The pickle step's type. `And` and `But` have the type of the step before them.
     kind: &'static str,
     text: &'s str,
     took: Duration,
@@ -23,154 +27,266 @@ struct Step<'s> {
     message: String,
 }
 
-/// A guarantee.
-struct Rule<'v> {
+impl<'s> MessageStep<'s> {
+    fn passed(keyword: &'s str, kind: &'static str, text: &'s str, took: Duration) -> Self {
+        Self { keyword, kind, text, took, status: "PASSED", message: String::new() }
+    }
+}
+
+/// A guarantee as a Gherkin `Rule`.
+struct MessageRule<'v> {
     id: String,
     /// The id of its tag.
     tag: String,
-    cases: Vec<Case<'v>>,
+    cases: Vec<MessageCase<'v>>,
 }
 
-/// A scenario.
-struct Case<'v> {
+/// A scenario as a test case.
+struct MessageCase<'v> {
     id: String,
     scenario: &'v ScenarioResult,
-    steps: Vec<Step<'v>>,
+    steps: Vec<MessageStep<'v>>,
 }
 
-/// Writes the whole run; the style is for people only.
+/// Renders the whole run. The style does not apply to this format.
 pub(super) fn render(run: &Run, _: &Style) -> String {
     let began = crate::base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
-    let at = |since: Duration| timestamp(began + since);
     let guarantees = run.verdict.guarantees();
-    let mut messages = vec![json!({ "meta": {
+    let mut messages = vec![meta(run)];
+
+    let mut all_rules = Vec::new();
+    for (number, document) in super::terminal::documents(&guarantees).enumerate() {
+        let document_rules = rules(number, document);
+        messages.push(gherkin_document(document, &document_rules));
+        all_rules.extend(document_rules);
+    }
+
+    let mut cases: Vec<&MessageCase<'_>> = Vec::new();
+    for rule in &all_rules {
+        for case in &rule.cases {
+            messages.push(pickle(rule, case));
+            cases.push(case);
+        }
+    }
+
+    messages.push(json!({ "testRunStarted": { "timestamp": timestamp(began) } }));
+    messages.extend(cases.iter().copied().map(test_case));
+    for case in cases {
+        messages.extend(execution(run, case, began));
+    }
+    messages.push(run_finished(run, began));
+
+    messages.iter().map(|message| format!("{message}\n")).collect()
+}
+
+fn meta(run: &Run) -> Value {
+    json!({ "meta": {
         "protocolVersion": PROTOCOL,
         "implementation": { "name": env!("CARGO_PKG_NAME"), "version": run.version },
         "runtime": { "name": run.target },
         "os": { "name": consts::OS },
         "cpu": { "name": consts::ARCH },
-    } })];
-    let documents: Vec<_> = super::terminal::documents(&guarantees)
-        .enumerate()
-        .map(|(number, document)| (document, rules(number, document)))
-        .collect();
-    messages.extend(documents.iter().map(|(document, rules)| gherkin(document, rules)));
-    let cases = || {
-        documents
-            .iter()
-            .flat_map(|(_, rules)| rules)
-            .flat_map(|rule| rule.cases.iter().map(move |case| (rule, case)))
-    };
-    messages.extend(cases().map(|(rule, case)| pickle(rule, case)));
-    messages.push(json!({ "testRunStarted": { "timestamp": at(Duration::ZERO) } }));
-    for (_, Case { id, steps, .. }) in cases() {
-        let steps = (0..steps.len()).map(|number| {
-            json!({ "id": format!("{id}/test/{number}"), "pickleStepId": format!("{id}/pickle/{number}"), "stepDefinitionIds": [], "stepMatchArgumentsLists": [] })
-        });
-        messages.push(json!({ "testCase": { "id": format!("{id}/test"), "pickleId": format!("{id}/pickle"), "testSteps": steps.collect::<Vec<_>>() } }));
-    }
-    messages.extend(cases().flat_map(|(_, case)| tried(run, case, &at)));
-    let ending = run.exit();
-    let lines: Vec<String> = [ending.reason]
-        .into_iter()
-        .chain(run.verdict.exemptions.iter().map(ToString::to_string))
-        .collect();
-    messages
-        .push(json!({ "testRunFinished": { "timestamp": at(run.took), "success": ending.exit.code() == 0, "message": lines.join("\n") } }));
-    messages.iter().map(|message| format!("{message}\n")).collect()
-}
-
-/// The guarantees of a document with their scenarios; numbers stand for the document, the guarantee
-/// in it and the scenario of that.
-fn rules<'v>(number: usize, document: &[Guarantee<'v>]) -> Vec<Rule<'v>> {
-    let rule = |(rule, guarantee): (usize, &Guarantee<'v>)| {
-        let id = format!("{number}/{rule}");
-        let case = |(at, scenario): (usize, &&'v ScenarioResult)| Case {
-            id: format!("{id}/{at}"),
-            scenario,
-            steps: steps(scenario),
-        };
-        let cases = guarantee.scenarios.iter().enumerate().map(case).collect();
-        Rule { tag: format!("{id}/0/tag"), id, cases }
-    };
-    document.iter().enumerate().map(rule).collect()
-}
-
-/// A scenario as it is run.
-fn pickle(rule: &Rule<'_>, Case { id, scenario, steps }: &Case<'_>) -> Value {
-    let step = |(number, step): (usize, &Step<'_>)| json!({ "id": format!("{id}/pickle/{number}"), "text": step.text, "type": step.kind, "astNodeIds": [format!("{id}/{number}")] });
-    let steps: Vec<Value> = steps.iter().enumerate().map(step).collect();
-    let tags = [json!({ "name": format!("@{}", scenario.guarantee), "astNodeId": rule.tag })];
-    json!({ "pickle": {
-        "id": format!("{id}/pickle"), "uri": scenario.place.file, "name": name(scenario), "language": "en", "steps": steps, "tags": tags, "astNodeIds": [id],
     } })
 }
 
-/// The document as Gherkin's own tree, as far as the run knows it: a row of an outline is a
-/// scenario, and steps are those that were begun.
-fn gherkin(document: &[Guarantee<'_>], rules: &[Rule<'_>]) -> Value {
-    let location = |scenario: &ScenarioResult, below: usize| json!({ "line": scenario.place.line.max(1) + below as u64, "column": 1 });
-    let rules = document.iter().zip(rules).map(|(guarantee, rule)| {
-        let children = rule.cases.iter().map(|Case { id, scenario, steps }| {
-            let steps = steps.iter().enumerate().map(|(step, Step { keyword, text, .. })| {
-                let keyword_type = kind(keyword);
-                json!({ "id": format!("{id}/{step}"), "location": location(scenario, step + 1), "keyword": format!("{keyword} "), "keywordType": keyword_type, "text": text })
-            }).collect::<Vec<_>>();
-            json!({ "scenario": {
-                "id": id, "location": location(scenario, 0), "tags": [], "keyword": "Scenario", "name": name(scenario), "description": "",
-                "steps": steps, "examples": [],
-            } })
-        });
-        let first = guarantee.scenarios[0];
-        let tag = json!({ "id": rule.tag, "location": location(first, 0), "name": format!("@{}", guarantee.id) });
-        json!({ "rule": {
-            "id": rule.id, "location": location(first, 0), "tags": [tag], "keyword": "Rule", "name": guarantee.promise,
-            "description": "", "children": children.collect::<Vec<_>>(),
-        } })
-    });
+fn run_finished(run: &Run, began: SystemTime) -> Value {
+    let ending = run.exit();
+    let mut lines = vec![ending.reason];
+    lines.extend(run.verdict.exemptions.iter().map(ToString::to_string));
+    json!({ "testRunFinished": {
+        "timestamp": timestamp(began + run.took),
+        "success": ending.exit.code() == 0,
+        "message": lines.join("\n"),
+    } })
+}
+
+/// Gives ids to the guarantees and scenarios of the document with this number.
+fn rules<'v>(number: usize, document: &[Guarantee<'v>]) -> Vec<MessageRule<'v>> {
+    let mut rules = Vec::new();
+    for (rule_number, guarantee) in document.iter().enumerate() {
+        let id = format!("{number}/{rule_number}");
+        let mut cases = Vec::new();
+        for (case_number, &scenario) in guarantee.scenarios.iter().enumerate() {
+            let id = format!("{id}/{case_number}");
+            cases.push(MessageCase { id, scenario, steps: steps(scenario) });
+        }
+        rules.push(MessageRule { tag: format!("{id}/0/tag"), id, cases });
+    }
+    rules
+}
+
+fn pickle(rule: &MessageRule<'_>, case: &MessageCase<'_>) -> Value {
+    let MessageCase { id, scenario, steps } = case;
+    let mut pickle_steps = Vec::new();
+    for (number, step) in steps.iter().enumerate() {
+        pickle_steps.push(json!({
+            "id": format!("{id}/pickle/{number}"),
+            "text": step.text,
+            "type": step.kind,
+            "astNodeIds": [format!("{id}/{number}")],
+        }));
+    }
+
+    let tag = json!({ "name": format!("@{}", scenario.guarantee), "astNodeId": rule.tag });
+    json!({ "pickle": {
+        "id": format!("{id}/pickle"),
+        "uri": scenario.place.file,
+        "name": name(scenario),
+        "language": "en",
+        "steps": pickle_steps,
+        "tags": [tag],
+        "astNodeIds": [id],
+    } })
+}
+
+fn test_case(case: &MessageCase<'_>) -> Value {
+    let id = &case.id;
+    let mut test_steps = Vec::new();
+    for number in 0..case.steps.len() {
+        test_steps.push(json!({
+            "id": format!("{id}/test/{number}"),
+            "pickleStepId": format!("{id}/pickle/{number}"),
+            "stepDefinitionIds": [],
+            "stepMatchArgumentsLists": [],
+        }));
+    }
+
+    json!({ "testCase": {
+        "id": format!("{id}/test"),
+        "pickleId": format!("{id}/pickle"),
+        "testSteps": test_steps,
+    } })
+}
+
+/// Returns the document's syntax tree, as far as the run knows it: each row of an outline is a
+/// scenario, and only the steps that were started appear.
+fn gherkin_document(document: &[Guarantee<'_>], rules: &[MessageRule<'_>]) -> Value {
+    let children: Vec<Value> =
+        document.iter().zip(rules).map(|(guarantee, rule)| gherkin_rule(guarantee, rule)).collect();
+    let first = &document[0];
     json!({ "gherkinDocument": {
-        "uri": document[0].scenarios[0].place.file,
+        "uri": first.scenarios[0].place.file,
         "feature": {
-            "location": { "line": 1, "column": 1 }, "tags": [], "language": "en", "keyword": "Feature",
-            "name": format!("{} · {}", document[0].system, document[0].feature), "description": "", "children": rules.collect::<Vec<_>>(),
+            "location": { "line": 1, "column": 1 },
+            "tags": [],
+            "language": "en",
+            "keyword": "Feature",
+            "name": format!("{} · {}", first.system, first.feature),
+            "description": "",
+            "children": children,
         },
         "comments": [],
     } })
 }
 
-/// From the beginning of a scenario to its end, with what was measured.
-fn tried(
-    run: &Run,
-    Case { id, scenario, steps }: &Case<'_>,
-    at: &impl Fn(Duration) -> Value,
-) -> Vec<Value> {
-    let log = super::caveats::log(&run.verdict, scenario);
-    let (mut now, case) = (scenario.started, format!("{id}/try"));
-    let mut messages = vec![
-        json!({ "testCaseStarted": { "id": case, "testCaseId": format!("{id}/test"), "timestamp": at(now), "attempt": 0 } }),
-    ];
+fn gherkin_rule(guarantee: &Guarantee<'_>, rule: &MessageRule<'_>) -> Value {
+    let children: Vec<Value> = rule.cases.iter().map(gherkin_scenario).collect();
+    let first = guarantee.scenarios[0];
+    let tag = json!({
+        "id": rule.tag,
+        "location": location(first, 0),
+        "name": format!("@{}", guarantee.id),
+    });
+    json!({ "rule": {
+        "id": rule.id,
+        "location": location(first, 0),
+        "tags": [tag],
+        "keyword": "Rule",
+        "name": guarantee.promise,
+        "description": "",
+        "children": children,
+    } })
+}
+
+fn gherkin_scenario(case: &MessageCase<'_>) -> Value {
+    let MessageCase { id, scenario, steps } = case;
+    let mut step_nodes = Vec::new();
     for (number, step) in steps.iter().enumerate() {
-        let test = format!("{id}/test/{number}");
-        messages.push(json!({ "testStepStarted": { "testCaseStartedId": case, "testStepId": test, "timestamp": at(now) } }));
+        step_nodes.push(json!({
+            "id": format!("{id}/{number}"),
+            "location": location(scenario, number + 1),
+            "keyword": format!("{} ", step.keyword),
+            "keywordType": kind(step.keyword),
+            "text": step.text,
+        }));
+    }
+
+    json!({ "scenario": {
+        "id": id,
+        "location": location(scenario, 0),
+        "tags": [],
+        "keyword": "Scenario",
+        "name": name(scenario),
+        "description": "",
+        "steps": step_nodes,
+        "examples": [],
+    } })
+}
+
+fn location(scenario: &ScenarioResult, lines_below: usize) -> Value {
+    json!({ "line": scenario.place.line.max(1) + lines_below as u64, "column": 1 })
+}
+
+/// Returns the messages from the start of a scenario to its end. The scenario's log is attached to
+/// its last step.
+fn execution(run: &Run, case: &MessageCase<'_>, run_began: SystemTime) -> Vec<Value> {
+    let MessageCase { id, scenario, steps } = case;
+    let log = super::caveats::log(&run.verdict, scenario);
+    let started_id = format!("{id}/try");
+    let mut now = run_began + scenario.started;
+    let mut messages = vec![json!({ "testCaseStarted": {
+        "id": started_id,
+        "testCaseId": format!("{id}/test"),
+        "timestamp": timestamp(now),
+        "attempt": 0,
+    } })];
+
+    for (number, step) in steps.iter().enumerate() {
+        let step_id = format!("{id}/test/{number}");
+        messages.push(json!({ "testStepStarted": {
+            "testCaseStartedId": started_id,
+            "testStepId": step_id,
+            "timestamp": timestamp(now),
+        } }));
+
         if number + 1 == steps.len() && !log.is_empty() {
             messages.push(json!({ "attachment": {
-                "body": log.join("\n"), "contentEncoding": "IDENTITY", "mediaType": "text/x.cucumber.log+plain",
-                "testCaseStartedId": case, "testStepId": test, "timestamp": at(now),
+                "body": log.join("\n"),
+                "contentEncoding": "IDENTITY",
+                "mediaType": "text/x.cucumber.log+plain",
+                "testCaseStartedId": started_id,
+                "testStepId": step_id,
+                "timestamp": timestamp(now),
             } }));
         }
+
         now += step.took;
-        let mut result = json!({ "duration": duration(step.took), "status": step.status });
-        if !step.message.is_empty() {
-            result["message"] = json!(step.message);
-        }
-        messages.push(json!({ "testStepFinished": { "testCaseStartedId": case, "testStepId": test, "testStepResult": result, "timestamp": at(now) } }));
+        messages.push(json!({ "testStepFinished": {
+            "testCaseStartedId": started_id,
+            "testStepId": step_id,
+            "testStepResult": step_result(step),
+            "timestamp": timestamp(now),
+        } }));
     }
-    let ended = (scenario.started + scenario.took).max(now);
-    messages.push(json!({ "testCaseFinished": { "testCaseStartedId": case, "timestamp": at(ended), "willBeRetried": false } }));
+
+    let ended = (run_began + scenario.started + scenario.took).max(now);
+    messages.push(json!({ "testCaseFinished": {
+        "testCaseStartedId": started_id,
+        "timestamp": timestamp(ended),
+        "willBeRetried": false,
+    } }));
     messages
 }
 
-/// A repetition has a name of its own.
+fn step_result(step: &MessageStep<'_>) -> Value {
+    let mut result = json!({ "duration": duration(step.took), "status": step.status });
+    if !step.message.is_empty() {
+        result["message"] = json!(step.message);
+    }
+    result
+}
+
+/// Returns the scenario's name, with the number of the repetition after the first.
 fn name(scenario: &ScenarioResult) -> String {
     if scenario.repetition > 1 {
         format!("{} (repetition {})", scenario.scenario, scenario.repetition)
@@ -179,12 +295,25 @@ fn name(scenario: &ScenarioResult) -> String {
     }
 }
 
-/// The steps that were begun, of which the last one has the outcome; one that says why where none
-/// was.
-fn steps(scenario: &ScenarioResult) -> Vec<Step<'_>> {
+/// Returns the steps that were started. The last one carries the scenario's outcome, so a
+/// placeholder is added if no step was started.
+fn steps(scenario: &ScenarioResult) -> Vec<MessageStep<'_>> {
+    let mut steps = Vec::new();
+    let mut step_kind = "Unknown";
+    for step in &scenario.steps {
+        let (keyword, text) = step.text.split_once(' ').unwrap_or(("*", &step.text));
+        if kind(keyword) != "Conjunction" {
+            step_kind = kind(keyword);
+        }
+        steps.push(MessageStep::passed(keyword, step_kind, text, step.took));
+    }
+    if steps.is_empty() {
+        steps.push(MessageStep::passed("*", step_kind, "the scenario is tried", Duration::ZERO));
+    }
+
     let (status, message) = match &scenario.outcome {
         Outcome::Passed => ("PASSED", String::new()),
-        // Broken is not passed, and FAILED is the only status that all readers count as a failure.
+        // Broken is not passed, and FAILED is the only status that all tools count as a failure.
         Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => {
             ("FAILED", message.clone())
         }
@@ -193,27 +322,14 @@ fn steps(scenario: &ScenarioResult) -> Vec<Step<'_>> {
         }
         Outcome::Skipped { reason } => ("SKIPPED", reason.clone()),
     };
-    let mut purpose = "Unknown";
-    let begun = scenario
-        .steps
-        .iter()
-        .map(|step| (step.text.split_once(' ').unwrap_or(("*", &step.text)), step.took));
-    let nothing =
-        scenario.steps.is_empty().then_some((("*", "the scenario is tried"), Duration::ZERO));
-    let mut steps: Vec<Step<'_>> = begun
-        .chain(nothing)
-        .map(|((keyword, text), took)| {
-            purpose = if kind(keyword) == "Conjunction" { purpose } else { kind(keyword) };
-            Step { keyword, kind: purpose, text, took, status: "PASSED", message: String::new() }
-        })
-        .collect();
     if let Some(last) = steps.last_mut() {
-        (last.status, last.message) = (status, message);
+        last.status = status;
+        last.message = message;
     }
     steps
 }
 
-/// What Gherkin calls such a step.
+/// Returns Gherkin's `keywordType` for a keyword.
 fn kind(keyword: &str) -> &'static str {
     match keyword {
         "Given" => "Context",

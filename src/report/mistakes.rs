@@ -1,4 +1,5 @@
-//! What turns each guarantee of a team's system red, and which mistakes no guarantee notices.
+//! Renders the result of making common mistakes in a user's own manifests: which mistakes make each
+//! guarantee fail ("turn it red"), and which mistakes no guarantee notices.
 
 use super::{
     Style,
@@ -20,30 +21,34 @@ pub(super) const NO_VERDICT: (&str, Paint) = Mark::NoVerdict.symbol();
 pub(super) const NOT_TESTED: (&str, Paint) = Mark::NotTested.symbol();
 const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
 
-/// Two lists for each system: its guarantees, and the mistakes.
+/// The width to which a reaction is cut if that of the terminal is unknown.
+const DEFAULT_WIDTH: usize = 160;
+
+/// Renders two lists for each system: its guarantees, and the mistakes.
 pub(super) fn text(mistakes: &Mistakes, style: &Style) -> String {
     let mut out = String::new();
-    let width = mistakes.results.iter().map(|result| result.mutant.len()).max().unwrap_or(0);
-    for system in mistakes
-        .systems
-        .iter()
-        .filter(|system| mistakes.results.iter().any(|result| result.system == **system))
-    {
-        let heading = |words: &str| {
-            format!("\n{}\n", style.paint(Paint::Strong, format!("{} · {words}", harmless(system))))
-        };
-        out.push_str(&heading("What turns each guarantee red"));
-        for guarantee in mistakes.guarantees.iter().filter(|guarantee| guarantee.system == *system)
-        {
-            out.push_str(&guarantee_lines(guarantee, mistakes.scope, style));
+    let name_width = mistakes.results.iter().map(|result| result.mutant.len()).max().unwrap_or(0);
+    for system in &mistakes.systems {
+        let results: Vec<&MistakeResult> =
+            mistakes.results.iter().filter(|result| result.system == *system).collect();
+        if results.is_empty() {
+            continue;
         }
-        out.push_str(&heading("Mistakes"));
-        for result in mistakes.results.iter().filter(|result| result.system == *system) {
-            let ((sign, paint), detail) = described(result, mistakes.scope);
-            let detail = wrapped(&detail, width + 6, style.width.unwrap_or(usize::MAX));
+
+        out.push_str(&heading(system, "What turns each guarantee red", style));
+        for guarantee in &mistakes.guarantees {
+            if guarantee.system == *system {
+                out.push_str(&guarantee_lines(guarantee, mistakes.scope, style));
+            }
+        }
+
+        out.push_str(&heading(system, "Mistakes", style));
+        for result in results {
+            let ((sign, paint), detail) = describe_mistake(result, mistakes.scope);
+            let detail = wrapped(&detail, name_width + 6, style.width.unwrap_or(usize::MAX));
             let _ = writeln!(
                 out,
-                "  {} {:width$}  {}",
+                "  {} {:name_width$}  {}",
                 style.paint(paint, sign),
                 result.mutant,
                 style.paint(paint, detail)
@@ -53,9 +58,40 @@ pub(super) fn text(mistakes: &Mistakes, style: &Style) -> String {
     out
 }
 
+fn heading(system: &str, title: &str, style: &Style) -> String {
+    format!("\n{}\n", style.paint(Paint::Strong, format!("{} · {title}", harmless(system))))
+}
+
+/// Renders a guarantee, and below it how it reacted to the mistakes.
 fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> String {
-    let (proof, room) = (guarantee.proof(), style.width.unwrap_or(usize::MAX));
-    let ((sign, paint), summary) = match proof {
+    let ((sign, paint), summary) = describe_proof(guarantee, scope);
+    let width = style.width.unwrap_or(usize::MAX);
+    let statement = wrapped(&guarantee.promise, guarantee.id.len() + 6, width);
+    let mut out = format!(
+        "  {} {}  {statement}\n",
+        style.paint(paint, sign),
+        style.paint(Paint::Strong, &guarantee.id)
+    );
+    if let Some(summary) = summary {
+        let _ = writeln!(out, "      {}", style.paint(paint, summary));
+    }
+
+    let turns_red = guarantee.proof() == Proof::TurnsRed;
+    for attempt in &guarantee.mistakes {
+        let Some(detail) = describe_reaction(&attempt.reaction, turns_red) else { continue };
+        let width = style.width.unwrap_or(DEFAULT_WIDTH).saturating_sub(attempt.mutant.len() + 8);
+        let detail = Style::cut(&harmless(&detail), width);
+        let _ = writeln!(out, "      {}: {}", attempt.mutant, style.paint(Paint::Quiet, detail));
+    }
+    out
+}
+
+/// Returns the coloured sign of a guarantee, and a summary unless its reactions explain the sign.
+fn describe_proof(
+    guarantee: &Challenged,
+    scope: Scope,
+) -> ((&'static str, Paint), Option<&'static str>) {
+    match guarantee.proof() {
         Proof::TurnsRed => (GOOD, None),
         Proof::NeverRed | Proof::NotTried if scope == Scope::Mistakes => {
             (NOT_COUNTED, Some("no selected mistake turns it red"))
@@ -72,40 +108,29 @@ fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> Strin
         }
         Proof::NotTested => (NOT_TESTED, Some("not tested under any mistake")),
         Proof::Broken => (NO_VERDICT, None),
-    };
-    let promise = wrapped(&guarantee.promise, guarantee.id.len() + 6, room);
-    let mut out = format!(
-        "  {} {}  {promise}\n",
-        style.paint(paint, sign),
-        style.paint(Paint::Strong, &guarantee.id)
-    );
-    if let Some(summary) = summary {
-        let _ = writeln!(out, "      {}", style.paint(paint, summary));
     }
-    for attempt in &guarantee.mistakes {
-        let detail = match &attempt.reaction {
-            Reaction::Violated { message, .. } => {
-                message.lines().next().unwrap_or_default().to_owned()
-            }
-            Reaction::Holds => continue,
-            // The other reactions only matter as long as nothing is proved.
-            _ if proof == Proof::TurnsRed => continue,
-            Reaction::Broken { reason } => format!("no verdict: {reason}"),
-            Reaction::Blocked { reason } => {
-                format!("only blocks it, which proves nothing: {reason}")
-            }
-            Reaction::NotTested { reason } => format!("not tested: {reason}"),
-        };
-        let detail = Style::cut(
-            &harmless(&detail),
-            style.width.unwrap_or(160).saturating_sub(attempt.mutant.len() + 8),
-        );
-        let _ = writeln!(out, "      {}: {}", attempt.mutant, style.paint(Paint::Quiet, detail));
-    }
-    out
 }
 
-fn described(result: &MistakeResult, scope: Scope) -> ((&'static str, Paint), String) {
+/// Describes a guarantee's reaction to one mistake, or returns `None` if it is not worth a line.
+/// `turns_red` says whether any mistake makes the guarantee fail.
+fn describe_reaction(reaction: &Reaction, turns_red: bool) -> Option<String> {
+    match reaction {
+        Reaction::Violated { message, .. } => {
+            Some(message.lines().next().unwrap_or_default().to_owned())
+        }
+        Reaction::Holds => None,
+        // The other reactions only matter as long as nothing is proved.
+        _ if turns_red => None,
+        Reaction::Broken { reason } => Some(format!("no verdict: {reason}")),
+        Reaction::Blocked { reason } => {
+            Some(format!("only blocks it, which proves nothing: {reason}"))
+        }
+        Reaction::NotTested { reason } => Some(format!("not tested: {reason}")),
+    }
+}
+
+/// Returns the coloured sign and the description of a mistake's result.
+fn describe_mistake(result: &MistakeResult, scope: Scope) -> ((&'static str, Paint), String) {
     match &result.fate {
         MistakeFate::Killed { guarantees } => {
             (GOOD, format!("turns {} red", guarantees.join(", ")))
@@ -141,6 +166,7 @@ pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style
             harmless(guarantee.promise)
         );
     }
+
     let advice = format!(
         "No mistake was tried. `redis-conformance verify {}` shows why; fix that, or select other \
          guarantees with --guarantee.",
@@ -150,12 +176,13 @@ pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style
     out
 }
 
-/// Each guarantee with its `proof`.
+/// Returns the guarantees as a JSON array, each with the added field `proof`.
 pub(super) fn guarantees_json(mistakes: &Mistakes) -> Value {
-    let with_proof = |guarantee: &Challenged| {
-        let mut entry = json!(guarantee);
-        entry["proof"] = json!(guarantee.proof());
-        entry
-    };
-    mistakes.guarantees.iter().map(with_proof).collect()
+    mistakes.guarantees.iter().map(guarantee_json).collect()
+}
+
+fn guarantee_json(guarantee: &Challenged) -> Value {
+    let mut entry = json!(guarantee);
+    entry["proof"] = json!(guarantee.proof());
+    entry
 }

@@ -39,7 +39,7 @@ mod terminal;
 mod tour;
 mod violation;
 
-use crate::verdicts::{Ending, Exit, Verdict, survival::Event as Happening};
+use crate::verdicts::{Ending, Exit, Verdict, survival::Event as SurvivalEvent};
 pub use change::Compared;
 pub use demo::Narrator;
 pub use event::{Event, Purpose, Selected};
@@ -63,7 +63,7 @@ pub use terminal::nearby;
 pub(crate) use terminal::{command_line, shell_words};
 pub(crate) use tour::Tour;
 
-/// A finished run with all that a report says of it.
+/// A finished run: its options, timing and verdict. Every report format is rendered from it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Run {
     /// Names the run in namespaces and folders.
@@ -77,41 +77,48 @@ pub struct Run {
     /// Wall time of the whole run.
     #[serde(rename = "took_ms", with = "crate::verdicts::milliseconds")]
     pub took: Duration,
-    /// What is not proven here counts as undecided.
+    /// Whether a guarantee that cannot be proven on this target counts as undecided.
     pub strict: bool,
     /// Events that every Redis must survive.
     #[serde(default)]
-    pub required: Vec<Happening>,
-    /// Arguments that decided what was tried, beside the systems: `--manifests DIR`; a repetition
-    /// needs them.
+    pub required: Vec<SurvivalEvent>,
+    /// Arguments other than the systems that decided what ran, such as `--manifests DIR`. A command
+    /// that repeats the run needs them.
     #[serde(default)]
     pub chosen_by: Vec<String>,
-    /// Arguments that left out a part of what the systems promise: `--guarantee HA-4`.
+    /// Arguments that limited the run to some of the guarantees, such as `--guarantee HA-4`.
     #[serde(default)]
     pub limited_by: Vec<String>,
     /// Why a limit could not be checked on any Redis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmeasured: Option<String>,
-    /// A bug of ours was met on the way.
+    /// Whether the run hit a bug in this program.
     #[serde(default)]
     pub bug: bool,
-    /// What it came to.
+    /// The results.
     pub verdict: Verdict,
 }
 
 impl Run {
-    /// The events that run only on request, if the user chose no events and Redis ran.
-    fn not_run(&self) -> Vec<Happening> {
-        let is_default = self.limited_by.is_empty()
-            && self.verdict.events().any(|(_, survival)| survival.acknowledged > 0);
-        let is_left_out = |event: &Happening| {
-            event.is_on_request()
-                && self.verdict.events().all(|(_, survival)| survival.event != *event)
-        };
-        Happening::ALL.iter().copied().filter(|event| is_default && is_left_out(event)).collect()
+    /// Returns the events that did not run because they run only on request. Empty if the user
+    /// limited the run, or if no Redis acknowledged a write.
+    fn not_run(&self) -> Vec<SurvivalEvent> {
+        let redis_ran = self.verdict.events().any(|(_, survival)| survival.acknowledged > 0);
+        if !self.limited_by.is_empty() || !redis_ran {
+            return Vec::new();
+        }
+
+        let ran: Vec<SurvivalEvent> =
+            self.verdict.events().map(|(_, survival)| survival.event).collect();
+        SurvivalEvent::ALL
+            .iter()
+            .copied()
+            .filter(|event| event.is_on_request() && !ran.contains(event))
+            .collect()
     }
 
-    /// What was real. In Docker, pods run as they do on this machine.
+    /// Says whether Kubernetes was real or imitated. The Docker target imitates it in the same way
+    /// as the local one.
     pub(crate) fn platform(&self) -> &'static str {
         match self.target.as_str() {
             "local" | "docker" => "real Redis in an imitation of Kubernetes or Compose",
@@ -119,7 +126,7 @@ impl Run {
         }
     }
 
-    /// The exit code that it makes.
+    /// Returns the run's exit code with its reason.
     #[must_use]
     pub fn exit(&self) -> Ending {
         if self.bug {
@@ -130,43 +137,39 @@ impl Run {
                     .into(),
             };
         }
-        let mut ending =
-            match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
-                (Ending { exit: Exit::Conformant, .. }, Some(reason)) => {
-                    Ending { exit: Exit::Undecided, reason: reason.clone() }
-                }
-                (Ending { exit: Exit::Undecided, .. }, Some(reason))
-                    if self.verdict.scenarios.is_empty() =>
-                {
-                    Ending { exit: Exit::Undecided, reason: reason.clone() }
-                }
-                (ending, _) => ending,
-            };
+
+        let mut ending = self.verdict.exit_with(self.strict, &self.required);
+        let passes = ending.exit == Exit::Conformant;
+        let ran_nothing = ending.exit == Exit::Undecided && self.verdict.scenarios.is_empty();
+        if let Some(reason) = &self.unmeasured
+            && (passes || ran_nothing)
+        {
+            ending = Ending { exit: Exit::Undecided, reason: reason.clone() };
+        }
+
         let exempt: Vec<&str> =
             self.verdict.exemptions.iter().map(|exemption| exemption.guarantee.as_str()).collect();
         if !exempt.is_empty() {
             ending.reason =
                 format!("{}; exempt and not tested: {}", ending.reason, exempt.join(", "));
         }
-        match &self.verdict.shard {
-            Some(shard) => {
-                Ending { reason: format!("{} (shard {})", ending.reason, shard.name), ..ending }
-            }
-            None => ending,
+        if let Some(shard) = &self.verdict.shard {
+            ending.reason = format!("{} (shard {})", ending.reason, shard.name);
         }
+        ending
     }
 }
 
-/// A way to write something down, a run most of the time.
+/// An output format for a result of type `T`.
 #[derive(Debug)]
 pub struct Format<T = Run> {
-    /// As `--report` and `--format` name it.
+    /// The name that `--report` and `--format` accept.
     pub name: &'static str,
-    /// Writes it; the style matters to people's formats only.
+    /// Renders the result. Only formats for terminals use the style.
     pub render: fn(&T, &Style) -> String,
 }
 
-/// One page for people.
+/// The report as a single HTML page.
 pub const HTML: Format =
     Format { name: "html", render: |run, _| html::render(run, Extras::default()) };
 
@@ -185,7 +188,7 @@ pub const FORMATS: &[Format] = &[
     Format { name: "sarif", render: |run, _| findings::sarif(&findings::of_run(run)) },
 ];
 
-/// The same for what a change does.
+/// The formats for the comparison that `gate` makes.
 pub const CHANGE_FORMATS: &[Format<Compared>] = &[
     Format { name: "text", render: change::text },
     Format { name: "json", render: change::json },
@@ -196,7 +199,7 @@ pub const CHANGE_FORMATS: &[Format<Compared>] = &[
     Format { name: "sarif", render: |change, _| findings::sarif(&findings::of_change(change)) },
 ];
 
-/// What `verify` shows beside a [`Run`].
+/// Options and data that `verify` adds to the report of a [`Run`].
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Extras<'a> {
     pub(crate) verbose: bool,
@@ -205,6 +208,7 @@ pub(crate) struct Extras<'a> {
 }
 
 impl Format {
+    /// Renders the run with `extras`, which only the text, JSON and HTML formats use.
     pub(crate) fn render_with(&self, run: &Run, extras: Extras<'_>, style: &Style) -> String {
         match self.name {
             "text" => inert(&terminal::render(run, style, extras)),
@@ -214,7 +218,7 @@ impl Format {
         }
     }
 
-    /// The format of that name.
+    /// Looks up a format in [`FORMATS`] by its name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         FORMATS.iter().find(|format| format.name == name)

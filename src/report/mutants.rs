@@ -1,4 +1,7 @@
-//! What became of the mutants: a table for people and JSON for programs.
+//! Renders the result of mutation testing as a table or as JSON.
+//!
+//! A mutant is a deliberate mistake in the manifests. It is killed if a guarantee fails under it,
+//! and survives otherwise. The baseline is the run of the unchanged manifests.
 
 use super::{
     Style,
@@ -14,7 +17,11 @@ use crate::verdicts::{
 use serde_json::json;
 use std::{fmt::Write as _, time::Duration};
 
-/// The table: mutant, guarantee, and which step killed it with which message, or that it survived.
+/// The table's minimum width for the message of a killed mutant.
+const MIN_DETAIL_WIDTH: usize = 24;
+
+/// Renders a table with a row for each mutant: its guarantee, and the step and message that killed
+/// it, or the reason why it survived.
 #[must_use]
 pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> String {
     mutation_run_text(&mutation.into(), took, style)
@@ -23,86 +30,94 @@ pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> Stri
 pub(crate) fn mutation_run_text(run: &MutationRun, took: Duration, style: &Style) -> String {
     let mut out = table_of_mutants(run, style);
     out.push_str(&mistakes::text(&run.mistakes, style));
-    if !run.mistakes.systems.is_empty()
-        && !run.mutation.interrupted
-        && !run.mutation.has_green_baseline()
-    {
+
+    let has_red_baseline = !run.mutation.interrupted && !run.mutation.has_green_baseline();
+    if has_red_baseline && !run.mistakes.systems.is_empty() {
         out.push_str(&mistakes::red_baseline(&run.mutation.baseline, &run.mistakes.systems, style));
     }
+
     out.push_str(&super::exemptions::text(&run.mutation.baseline.exemptions, style));
     out + &summary(run, took, style)
 }
 
 fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
-    let mut out = String::new();
     let mutants = &run.mutation.mutants;
     let mutant_width =
         mutants.iter().map(|mutant| mutant.mutant.chars().count()).max().unwrap_or(0);
     let id_width = mutants.iter().map(|mutant| mutant.guarantee.chars().count()).max().unwrap_or(0);
+    let detail_column = 4 + id_width + 2 + mutant_width + 2;
+
+    let mut out = String::new();
     let mut system = "";
     for (index, mutant) in mutants.iter().enumerate() {
         if system != mutant.system {
             system = &mutant.system;
             let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, system));
         }
-        let ((sign, paint), detail) = match &mutant.fate {
-            Fate::Killed { step, message, .. } => {
-                (GOOD, format!("killed by “{step}”: {}", first_line(message)))
-            }
-            Fate::Survived { reason } => (BAD, format!("survived: {reason}")),
-            Fate::Stillborn { reason } => (BAD, format!("stillborn: {reason}")),
-            Fate::Undecided { reason } => (NOT_TESTED, format!("not tested: {reason}")),
-            Fate::Broken { message } => (NO_VERDICT, format!("no verdict: {message}")),
-        };
-        let before = 4 + id_width + 2 + mutant_width + 2;
-        let detail = harmless(&detail);
-        let detail = match (&mutant.fate, style.width) {
-            (Fate::Killed { .. }, Some(width)) => {
-                Style::cut(&detail, width.saturating_sub(before).max(24))
-            }
-            _ => detail.replace('\n', &format!("\n{:before$}", "")),
-        };
+
+        let ((sign, paint), detail) = describe_fate(&mutant.fate);
+        let detail = fit_detail(&harmless(&detail), &mutant.fate, detail_column, style);
+        let detail_paint = if paint == Paint::Good { Paint::Quiet } else { paint };
         let _ = writeln!(
             out,
             "  {} {}  {:mutant_width$}  {}",
             style.paint(paint, sign),
             style.paint(Paint::Strong, format!("{:id_width$}", mutant.guarantee)),
             mutant.mutant,
-            style.paint(if paint == Paint::Good { Paint::Quiet } else { paint }, detail),
+            style.paint(detail_paint, detail),
         );
+
         if let Some(finding) = run.findings.get(&index) {
-            let _ =
-                writeln!(out, "      {}", style.paint(Paint::Quiet, harmless(&answer(finding))));
+            let line = style.paint(Paint::Quiet, harmless(&describe_finding(finding)));
+            let _ = writeln!(out, "      {line}");
         }
         if !matches!(mutant.fate, Fate::Killed { .. }) {
-            let _ = writeln!(
-                out,
-                "{:before$}{}",
-                "",
-                style.paint(Paint::Quiet, format!("change: {}", harmless(&mutant.change)))
-            );
+            let change = style.paint(Paint::Quiet, format!("change: {}", harmless(&mutant.change)));
+            let _ = writeln!(out, "{:detail_column$}{change}", "");
         }
     }
     out
 }
 
+/// Returns the coloured sign and the description of a mutant's result.
+fn describe_fate(fate: &Fate) -> ((&'static str, Paint), String) {
+    match fate {
+        Fate::Killed { step, message, .. } => {
+            (GOOD, format!("killed by “{step}”: {}", first_line(message)))
+        }
+        Fate::Survived { reason } => (BAD, format!("survived: {reason}")),
+        Fate::Stillborn { reason } => (BAD, format!("stillborn: {reason}")),
+        Fate::Undecided { reason } => (NOT_TESTED, format!("not tested: {reason}")),
+        Fate::Broken { message } => (NO_VERDICT, format!("no verdict: {message}")),
+    }
+}
+
+/// Cuts the description of a killed mutant to the terminal's width. Any other description is kept
+/// whole, with its lines aligned at `column`.
+fn fit_detail(detail: &str, fate: &Fate, column: usize, style: &Style) -> String {
+    match (fate, style.width) {
+        (Fate::Killed { .. }, Some(width)) => {
+            Style::cut(detail, width.saturating_sub(column).max(MIN_DETAIL_WIDTH))
+        }
+        _ => detail.replace('\n', &format!("\n{:column$}", "")),
+    }
+}
+
+/// Returns the last two lines: the counts, and the exit code with its reason.
 fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
     let MutationRun { mutation, mistakes: general, .. } = run;
     let mutants = &mutation.mutants;
-    let mut out = String::new();
     let ending = run.exit();
     let has_untested =
         general.results.iter().any(|result| matches!(result.fate, MistakeFate::Undecided { .. }));
+    let all_killed = mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. }));
     let paint = match ending.exit {
-        Exit::Conformant
-            if !has_untested
-                && mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. })) =>
-        {
-            Paint::Good
-        }
+        Exit::Conformant if all_killed && !has_untested => Paint::Good,
         Exit::Conformant => Paint::Odd,
         _ => Paint::Bad,
     };
+
+    let mut out = String::new();
     let _ = writeln!(
         out,
         "\n{} · baseline of {} · {}",
@@ -114,7 +129,7 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
     super::inert(&out)
 }
 
-/// The same as JSON, with the target on which they were tried.
+/// Renders the mutants as JSON, with the target on which they ran.
 #[must_use]
 pub fn mutation_json(mutation: &Mutation, target: &str, took: Duration, version: &str) -> String {
     mutation_run_json(&mutation.into(), target, took, version)
@@ -137,9 +152,10 @@ pub(crate) fn mutation_run_json(
         "baseline": mutation.baseline.guarantees(),
         "mutants": mutation.mutants,
     });
+
     if !general.systems.is_empty() {
-        (report["guarantees"], report["mistakes"]) =
-            (mistakes::guarantees_json(general), json!(general.results));
+        report["guarantees"] = mistakes::guarantees_json(general);
+        report["mistakes"] = json!(general.results);
     }
     if !mutation.baseline.exemptions.is_empty() {
         report["exemptions"] = json!(mutation.baseline.exemptions);
@@ -150,15 +166,17 @@ pub(crate) fn mutation_run_json(
     format!("{report:#}\n")
 }
 
-/// The section, the line and the change.
-fn answer(finding: &Finding) -> String {
-    let change = finding.fix.as_ref().map_or("no change is known", |fix| &fix.text).to_owned();
-    let places = finding
-        .citation
-        .iter()
-        .map(ToString::to_string)
-        .chain(finding.place.iter().map(ToString::to_string));
-    places.chain([change]).collect::<Vec<_>>().join(" · ")
+/// Returns the cited section, the location and the proposed fix of a finding, in one line.
+fn describe_finding(finding: &Finding) -> String {
+    let mut parts = Vec::new();
+    if let Some(citation) = &finding.citation {
+        parts.push(citation.to_string());
+    }
+    if let Some(place) = &finding.place {
+        parts.push(place.to_string());
+    }
+    parts.push(finding.fix.as_ref().map_or("no change is known", |fix| &fix.text).to_owned());
+    parts.join(" · ")
 }
 
 fn first_line(text: &str) -> &str {

@@ -1,4 +1,4 @@
-//! The reports of `check`.
+//! Renders the result of `check`, which applies the rules to manifests without running anything.
 
 use super::{
     Format, Listed, Paint, Style,
@@ -15,19 +15,19 @@ use std::{
     fmt::Write as _,
 };
 
-/// How many deployments a short report lists, and up to how many it names the uses and the external
-/// addresses.
+/// The number of deployments that a short report lists.
 const MOST_DEPLOYMENTS: usize = 6;
+/// With more deployments than this, a short report omits their uses and external addresses.
 const MOST_IN_DETAIL: usize = 3;
 
-/// What the rules predict for some manifests.
+/// The findings that the rules predict for some manifests, and the options of the report.
 #[derive(Debug, Default)]
 pub(crate) struct Predicted {
     /// One for each location.
     pub(crate) findings: Vec<Reported>,
     pub(crate) hints: Vec<Reported>,
     pub(crate) deployments: Vec<Listed>,
-    /// For each path without a Redis, what was looked at.
+    /// A line for each path without a Redis, which says what was searched.
     pub(crate) without_redis: Vec<String>,
     pub(crate) remarks: Vec<String>,
     /// The command that tests the same manifests.
@@ -38,46 +38,43 @@ pub(crate) struct Predicted {
 }
 
 impl Predicted {
+    /// Whether the finding makes `check` fail.
     pub(super) fn fails(&self, reported: &Reported) -> bool {
         let finding = &reported.finding;
-        finding.severity == Severity::Error
-            || self.strict && finding.severity == Severity::Warning && finding.accepted.is_none()
+        match finding.severity {
+            Severity::Error => true,
+            Severity::Warning => self.strict && finding.accepted.is_none(),
+            Severity::Untested => false,
+        }
     }
 
+    /// Returns the exit code of `check` with its reason.
     pub(crate) fn exit(&self) -> Ending {
         let redis: usize = self.deployments.iter().map(|deployment| deployment.redis.len()).sum();
-        let exit = match () {
-            () if self.findings.iter().any(|reported| self.fails(reported)) => Exit::Violated,
-            () if redis == 0
-                || self
-                    .findings
-                    .iter()
-                    .any(|reported| reported.finding.severity == Severity::Untested) =>
-            {
-                Exit::Undecided
-            }
-            () => Exit::Conformant,
+        let has_untested =
+            self.findings.iter().any(|reported| reported.finding.severity == Severity::Untested);
+        let exit = if self.findings.iter().any(|reported| self.fails(reported)) {
+            Exit::Violated
+        } else if redis == 0 || has_untested {
+            Exit::Undecided
+        } else {
+            Exit::Conformant
         };
-        if self.deployments.is_empty() {
-            return Ending {
-                exit,
-                reason: format!(
-                    "0 Redis {}",
-                    self.without_redis.join("; ").trim_start_matches("no Redis ")
-                ),
-            };
-        }
-        Ending {
-            exit,
-            reason: format!(
-                "{redis} Redis: {}; nothing was run",
-                counts(&shared::group(&self.findings), None)
-            ),
-        }
+
+        let reason = if self.deployments.is_empty() {
+            let searched = self.without_redis.join("; ");
+            format!("0 Redis {}", searched.trim_start_matches("no Redis "))
+        } else {
+            let faults = shared::group(&self.findings);
+            format!("{redis} Redis: {}; nothing was run", counts(&faults, None))
+        };
+        Ending { exit, reason }
     }
 
+    /// Returns the remarks in sorted order, without duplicates.
     fn distinct_remarks(&self) -> Vec<String> {
-        Vec::from_iter(self.remarks.iter().cloned().collect::<BTreeSet<_>>())
+        let remarks: BTreeSet<&String> = self.remarks.iter().collect();
+        remarks.into_iter().cloned().collect()
     }
 }
 
@@ -100,134 +97,154 @@ pub(crate) const PREDICTED_FORMATS: &[Format<Predicted>] = &[
     },
 ];
 
-/// The faults of one deployment, or of all.
+/// Counts the faults of one system, or of all if `system` is `None`: `1 error, 2 warnings`.
 fn counts(faults: &[Shared<'_>], system: Option<&str>) -> String {
-    let is_own =
-        |fault: &&Shared<'_>| system.is_none_or(|system| fault.systems().any(|own| own == system));
-    let count = |severity| {
-        faults
-            .iter()
-            .filter(is_own)
-            .filter(|fault| fault.first.finding.severity == severity)
-            .count()
-    };
-    let untested = Some(count(Severity::Untested))
-        .filter(|count| *count > 0)
-        .map(|count| format!(", {count} not tested"));
-    format!(
-        "{}, {}{}",
-        plural(count(Severity::Error), "error"),
-        plural(count(Severity::Warning), "warning"),
-        untested.unwrap_or_default()
-    )
-}
-
-/// One line for each deployment and for each of its Redis, with what is known and unknown of it. A
-/// short report says each thing once.
-fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
-    let (mut all, verbose) = (Vec::from_iter(&predicted.deployments), predicted.verbose);
-    // Those without a Redis have said it all in a finding.
-    all.sort_by_key(|deployment| deployment.outlook.is_empty());
-    let (shown, others) = all.split_at(if verbose || all.len() <= MOST_DEPLOYMENTS + 1 {
-        all.len()
-    } else {
-        MOST_DEPLOYMENTS
-    });
-    let (mut out, mut said) = (String::new(), BTreeSet::new());
-    for (index, deployment) in shown.iter().enumerate() {
-        let same = (!deployment.same.is_empty())
-            .then(|| format!(" · same Redis in {}", inert(&deployment.same.join(", "))));
-        let (title, counts, outlook) =
-            (deployment.title(style), counts(faults, Some(&deployment.name)), &deployment.outlook);
-        let is_said = !verbose
-            && !outlook.is_empty()
-            && shown[..index].last().is_some_and(|above| above.outlook == *outlook);
-        let _ = writeln!(
-            out,
-            "{title} · {counts}{}{}",
-            same.unwrap_or_default(),
-            if is_said { " · keeps the same" } else { "" }
-        );
-        let lines =
-            outlook.iter().filter(|_| !is_said).map(|outlook| outlook.text.clone()).collect();
-        out.extend(
-            first_lines(lines, verbose)
-                .iter()
-                .map(|line| format!("{}\n", style.wrap(&format!("  {}", inert(line)), 0, 4))),
-        );
-        let details = [
-            ("use", &deployment.uses),
-            ("unknown", &deployment.unknown),
-            ("external", &deployment.external),
-        ];
-        for (name, lines) in details
-            .into_iter()
-            .filter(|(name, _)| verbose || all.len() <= MOST_IN_DETAIL || *name == "unknown")
+    let mut errors = 0;
+    let mut warnings = 0;
+    let mut untested: usize = 0;
+    for fault in faults {
+        if let Some(system) = system
+            && !fault.systems().any(|own| own == system)
         {
-            let new = lines.iter().filter(|line| verbose || said.insert(*line)).cloned().collect();
-            out.extend(
-                first_lines(new, verbose).iter().map(|line| format!("  {name}: {}\n", inert(line))),
-            );
+            continue;
+        }
+        match fault.first.finding.severity {
+            Severity::Error => errors += 1,
+            Severity::Warning => warnings += 1,
+            Severity::Untested => untested += 1,
         }
     }
-    out.extend(
-        (!others.is_empty()).then(|| format!("{} more deployments; -v shows them\n", others.len())),
-    );
+
+    let untested = if untested > 0 { format!(", {untested} not tested") } else { String::new() };
+    format!("{}, {}{untested}", plural(errors, "error"), plural(warnings, "warning"))
+}
+
+/// Renders a line for each deployment and for each of its Redis, followed by its details. A short
+/// report does not repeat what it has shown for an earlier deployment.
+fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
+    let verbose = predicted.verbose;
+    let mut sorted: Vec<&Listed> = predicted.deployments.iter().collect();
+    // Deployments without a Redis come last, because a finding already describes them.
+    sorted.sort_by_key(|deployment| deployment.outlook.is_empty());
+    let shows_all = verbose || sorted.len() <= MOST_DEPLOYMENTS + 1;
+    let (shown, omitted) = sorted.split_at(if shows_all { sorted.len() } else { MOST_DEPLOYMENTS });
+
+    let mut out = String::new();
+    let mut shown_details = BTreeSet::new();
+    for (index, deployment) in shown.iter().enumerate() {
+        let equals_previous = index > 0 && shown[index - 1].outlook == deployment.outlook;
+        let omits_outlook = !verbose && !deployment.outlook.is_empty() && equals_previous;
+
+        out.push_str(&summary_line(deployment, faults, style));
+        if omits_outlook {
+            out.push_str(" · keeps the same");
+        }
+        out.push('\n');
+
+        if !omits_outlook {
+            let lines = deployment.outlook.iter().map(|outlook| outlook.text.clone()).collect();
+            for line in first_lines(lines, verbose) {
+                let _ = writeln!(out, "{}", style.wrap(&format!("  {}", inert(&line)), 0, 4));
+            }
+        }
+        write_details(&mut out, predicted, deployment, &mut shown_details);
+    }
+
+    if !omitted.is_empty() {
+        let _ = writeln!(out, "{} more deployments; -v shows them", omitted.len());
+    }
     out.extend(predicted.without_redis.iter().map(|line| format!("{}\n", inert(line))));
     out
 }
 
-/// A long list begins with its counts, and has only a line for each later fault.
-fn list_of_faults(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
-    let has_several = predicted.deployments.len() > 1;
-    let (whole, others) = faults.split_at(if predicted.verbose {
-        faults.len()
-    } else {
-        faults.len().min(SHOWN_WHOLE)
-    });
-    let mut out = if faults.len() > SHOWN_WHOLE {
-        format!("{}\n", counts(faults, None))
-    } else {
+/// Returns a deployment's title, its counts of faults, and the overlays with the same Redis.
+fn summary_line(deployment: &Listed, faults: &[Shared<'_>], style: &Style) -> String {
+    let title = deployment.title(style);
+    let counts = counts(faults, Some(&deployment.name));
+    let same = if deployment.same.is_empty() {
         String::new()
+    } else {
+        format!(" · same Redis in {}", inert(&deployment.same.join(", ")))
     };
-    out.extend(
-        whole
-            .iter()
-            .zip(1..)
-            .map(|(fault, number)| diagnostic::text(number, fault, has_several, style)),
-    );
-    if !others.is_empty() {
+    format!("{title} · {counts}{same}")
+}
+
+/// Writes a deployment's uses, unknown settings and external addresses. A short report skips the
+/// lines that are in `already_shown`, and adds the others to it.
+fn write_details<'a>(
+    out: &mut String,
+    predicted: &Predicted,
+    deployment: &'a Listed,
+    already_shown: &mut BTreeSet<&'a String>,
+) {
+    let verbose = predicted.verbose;
+    let in_detail = verbose || predicted.deployments.len() <= MOST_IN_DETAIL;
+    let details = [
+        ("use", &deployment.uses),
+        ("unknown", &deployment.unknown),
+        ("external", &deployment.external),
+    ];
+    for (name, lines) in details {
+        if !in_detail && name != "unknown" {
+            continue;
+        }
+        let mut new_lines = Vec::new();
+        for line in lines {
+            if verbose || already_shown.insert(line) {
+                new_lines.push(line.clone());
+            }
+        }
+        for line in first_lines(new_lines, verbose) {
+            let _ = writeln!(out, "  {name}: {}", inert(&line));
+        }
+    }
+}
+
+/// Renders the numbered faults. A long list begins with its counts, and has only a line for each
+/// later fault.
+fn list_of_faults(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
+    let mut out = String::new();
+    if faults.len() > SHOWN_WHOLE {
+        let _ = writeln!(out, "{}", counts(faults, None));
+    }
+
+    let has_several_deployments = predicted.deployments.len() > 1;
+    let full_count = if predicted.verbose { faults.len() } else { faults.len().min(SHOWN_WHOLE) };
+    let (in_full, abridged) = faults.split_at(full_count);
+    for (fault, number) in in_full.iter().zip(1..) {
+        out.push_str(&diagnostic::text(number, fault, has_several_deployments, style));
+    }
+
+    if !abridged.is_empty() {
         out.push('\n');
-        for (fault, number) in others.iter().zip(whole.len() + 1..) {
-            out.push_str(&diagnostic::one_line(
-                &diagnostic::heading(number, fault, style),
-                fault.first.finding.place.as_ref(),
-                style,
-            ));
+        for (fault, number) in abridged.iter().zip(full_count + 1..) {
+            let heading = diagnostic::heading(number, fault, style);
+            let place = fault.first.finding.place.as_ref();
+            out.push_str(&diagnostic::one_line(&heading, place, style));
         }
         let _ = writeln!(out, "{}", style.paint(Paint::Quiet, "-v shows all details."));
     }
     out
 }
 
-/// The report for a terminal, without the line that has the exit code.
+/// Renders the report for a terminal, without the line that has the exit code.
 pub(crate) fn predictions(predicted: &Predicted, style: &Style) -> String {
     let faults = shared::group(&predicted.findings);
     let mut out = list_of_faults(predicted, &faults, style);
-    if !predicted.deployments.is_empty() {
+
+    let has_deployments = !predicted.deployments.is_empty();
+    if has_deployments {
         let _ = write!(out, "\n{}", deployments(predicted, &faults, style));
     }
-    out.extend(
-        diagnostic::hints(&predicted.hints)
-            .map(|line| format!("{}\n", style.paint(Paint::Quiet, line))),
-    );
-    if !predicted.remarks.is_empty() && (predicted.verbose || !predicted.deployments.is_empty()) {
+    if let Some(line) = diagnostic::hints(&predicted.hints) {
+        let _ = writeln!(out, "{}", style.paint(Paint::Quiet, line));
+    }
+
+    if !predicted.remarks.is_empty() && (predicted.verbose || has_deployments) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
-        out.extend(
-            remarks::short(&predicted.distinct_remarks(), predicted.verbose)
-                .iter()
-                .map(|remark| format!("  {}\n", inert(remark))),
-        );
+        for remark in remarks::short(&predicted.distinct_remarks(), predicted.verbose) {
+            let _ = writeln!(out, "  {}", inert(&remark));
+        }
     }
     out
 }
@@ -241,36 +258,40 @@ fn text(predicted: &Predicted, style: &Style) -> String {
     } else {
         String::new()
     };
-    format!("{out}\nchecked (exit {}): {}{offer}\n", exit.code(), inert(&reason))
-        .trim_start()
-        .to_owned()
+    let report = format!("{out}\nchecked (exit {}): {}{offer}\n", exit.code(), inert(&reason));
+    report.trim_start().to_owned()
 }
 
-/// Each fault, with the overlays that have it too because they give the same Redis.
+/// Returns each fault as JSON, with the overlays that have it too because they give the same Redis.
 fn with_overlays(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json::Value> {
     let overlays: HashMap<_, _> = predicted
         .deployments
         .iter()
         .map(|deployment| (&deployment.name, &deployment.same))
         .collect();
-    let entry = |fault: Shared<'_>| {
+
+    let mut entries = Vec::new();
+    for fault in shared::group(findings) {
         let same: BTreeSet<&String> =
             fault.systems().filter_map(|system| overlays.get(system).copied()).flatten().collect();
         let mut entry = serde_json::json!(fault);
         if !same.is_empty() {
             entry["same"] = serde_json::json!(same);
         }
-        entry
-    };
-    shared::group(findings).into_iter().map(entry).collect()
+        entries.push(entry);
+    }
+    entries
 }
 
 fn as_json(predicted: &Predicted, _: &Style) -> String {
-    let (tool, exit) = (json::tool(crate::base::build::VERSION), json::exit(&predicted.exit()));
     let report = serde_json::json!({
-        "schema": json::SCHEMA, "tool": tool, "exit": exit,
-        "findings": with_overlays(predicted, &predicted.findings), "hints": with_overlays(predicted, &predicted.hints),
-        "deployments": predicted.deployments, "remarks": predicted.distinct_remarks(),
+        "schema": json::SCHEMA,
+        "tool": json::tool(crate::base::build::VERSION),
+        "exit": json::exit(&predicted.exit()),
+        "findings": with_overlays(predicted, &predicted.findings),
+        "hints": with_overlays(predicted, &predicted.hints),
+        "deployments": predicted.deployments,
+        "remarks": predicted.distinct_remarks(),
     });
     format!("{report:#}\n")
 }

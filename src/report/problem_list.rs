@@ -1,4 +1,5 @@
-//! The numbered problems in a terminal: the first ones whole, and each other one in a line.
+//! Renders the numbered problems of a run for a terminal: the first ones in full, and each later
+//! one in a single line.
 
 use super::{
     Run, Style,
@@ -21,6 +22,8 @@ pub(super) const WHOLE_REPORT: &str = "report.txt";
 const ROW: usize = 14;
 /// The most lines of one kind of evidence in an abridged report.
 const EVIDENCE_LINES: usize = 3;
+/// The columns that ` \` takes at the end of a continued shell command.
+const CONTINUATION_WIDTH: usize = 2;
 
 /// How much a report says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +34,7 @@ pub(super) enum Detail {
     Verbose,
 }
 
-/// All problems under their headings, the most urgent first.
+/// Renders all problems under their headings, the most urgent first.
 pub(super) fn text(
     run: &Run,
     problems: &[Problem<'_, '_>],
@@ -40,43 +43,47 @@ pub(super) fn text(
 ) -> String {
     let mut out = String::new();
     let shown_whole = if detail == Detail::Verbose { problems.len() } else { SHOWN_WHOLE };
-    let of_each = if detail == Detail::Abridged && problems.len() <= SHOWN_WHOLE {
+    let problem_detail = if detail == Detail::Abridged && problems.len() <= SHOWN_WHOLE {
         Detail::Usual
     } else {
         detail
     };
-    for section in problems.chunk_by(|one, next| one.urgency.heading() == next.urgency.heading()) {
+
+    let sections =
+        problems.chunk_by(|left, right| left.urgency.heading() == right.urgency.heading());
+    for section in sections {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, section[0].urgency.heading()));
         for (position, problem) in section.iter().enumerate() {
+            // A blank line follows each problem that is shown in full.
             if position > 0 && problem.number <= shown_whole + 1 {
                 out.push('\n');
             }
             if problem.number <= shown_whole {
-                whole(&mut out, run, problem, of_each, style);
+                write_problem(&mut out, run, problem, problem_detail, style);
             } else {
-                out.push_str(&diagnostic::one_line(
-                    &heading(problem, style),
-                    problem.source.place(),
-                    style,
-                ));
+                let place = problem.source.place();
+                out.push_str(&diagnostic::one_line(&heading(problem, style), place, style));
             }
         }
     }
+
     if detail == Detail::Abridged || problems.len() > shown_whole {
-        let folder = run
-            .verdict
-            .scenarios
-            .iter()
-            .find_map(|scenario| scenario.evidence.as_deref()?.parent());
-        let line = match folder {
-            Some(folder) => {
-                format!("All details are in {}", harmless(&nearby(&folder.join(WHOLE_REPORT))))
-            }
-            None => "-v shows all details.".to_owned(),
-        };
-        let _ = writeln!(out, "\n{}", style.wrap(&style.paint(Paint::Quiet, line), 0, 2));
+        let hint = style.paint(Paint::Quiet, details_hint(run));
+        let _ = writeln!(out, "\n{}", style.wrap(&hint, 0, 2));
     }
     out
+}
+
+/// Returns the line that says where to find the details that a short report omits.
+fn details_hint(run: &Run) -> String {
+    let scenarios = &run.verdict.scenarios;
+    let folder = scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
+    match folder {
+        Some(folder) => {
+            format!("All details are in {}", harmless(&nearby(&folder.join(WHOLE_REPORT))))
+        }
+        None => "-v shows all details.".to_owned(),
+    }
 }
 
 /// `[1] ✗ HA-2  Sentinel does not start`.
@@ -98,45 +105,54 @@ fn heading(problem: &Problem<'_, '_>, style: &Style) -> String {
     )
 }
 
-fn whole(out: &mut String, run: &Run, problem: &Problem<'_, '_>, detail: Detail, style: &Style) {
+/// Writes a problem in full: its heading, its details and the guarantees that it concerns.
+fn write_problem(
+    out: &mut String,
+    run: &Run,
+    problem: &Problem<'_, '_>,
+    detail: Detail,
+    style: &Style,
+) {
     let _ = writeln!(out, "{}", style.wrap(&heading(problem, style), 0, 4));
-    details(out, run, &problem.source, detail, style);
+    write_details(out, run, &problem.source, detail, style);
     for source in &problem.repeats {
-        repeat(out, run, problem, source, detail, style);
+        write_repeat(out, run, problem, source, detail, style);
     }
-    let mut named: Vec<&str> = match &problem.source {
-        Source::Finding(fault) => vec![fault.first.finding.id.as_str()],
-        _ => Vec::new(),
-    };
+    write_other_guarantees(out, problem, style);
+}
+
+/// Writes the guarantees that the problem blocks or affects, except for those that are named above.
+fn write_other_guarantees(out: &mut String, problem: &Problem<'_, '_>, style: &Style) {
+    let mut named: Vec<&str> = Vec::new();
+    if let Source::Finding(fault) = &problem.source {
+        named.push(fault.first.finding.id.as_str());
+    }
+
     let mut blocked: Vec<&Guarantee<'_>> = Vec::new();
     for source in problem.sources() {
         let Source::Failure(reason) = source else { continue };
-        blocked.extend(
-            reason
-                .blocked
-                .iter()
-                .copied()
-                .filter(|guarantee| !named.contains(&guarantee.id.as_str())),
-        );
-        named.extend(
-            reason.guarantees.iter().chain(&reason.blocked).map(|guarantee| guarantee.id.as_str()),
-        );
-    }
-    let others: Vec<_> = problem
-        .affected
-        .iter()
-        .copied()
-        .filter(|guarantee| !named.contains(&guarantee.id.as_str()))
-        .collect();
-    for (name, guarantees) in [("blocks", blocked), ("affects", others)] {
-        if !guarantees.is_empty() {
-            row(out, name, &ids(&guarantees), style);
+        for &guarantee in &reason.blocked {
+            if !named.contains(&guarantee.id.as_str()) {
+                blocked.push(guarantee);
+            }
         }
+        for guarantee in reason.guarantees.iter().chain(&reason.blocked) {
+            named.push(guarantee.id.as_str());
+        }
+    }
+    if !blocked.is_empty() {
+        write_row(out, "blocks", &ids(&blocked), style);
+    }
+
+    let mut affected = problem.affected.clone();
+    affected.retain(|guarantee| !named.contains(&guarantee.id.as_str()));
+    if !affected.is_empty() {
+        write_row(out, "affects", &ids(&affected), style);
     }
 }
 
-/// A further failure or finding with the cause of the problem.
-fn repeat(
+/// Writes a further failure or finding that has the same cause as the problem.
+fn write_repeat(
     out: &mut String,
     run: &Run,
     problem: &Problem<'_, '_>,
@@ -149,145 +165,158 @@ fn repeat(
     let is_of_step = source.findings().iter().all(|(_, finding)| !finding.is_of_rule());
     let has_details = is_of_step && detail == Detail::Verbose;
     let is_new = has_details || title != problem.source.title();
+
     match source {
         Source::Failure(reason) if !reason.scenario.is_blocked() => {
-            row(
-                out,
-                "violates",
-                &violation::shortened(reason.headline().lines().next().unwrap_or_default()),
-                style,
-            );
+            let headline = reason.headline();
+            let first_line = headline.lines().next().unwrap_or_default();
+            write_row(out, "violates", &violation::shortened(first_line), style);
         }
         Source::Finding(fault) if is_new => {
-            row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style);
+            write_row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style);
         }
         _ => return,
     }
     if detail == Detail::Verbose {
-        details(out, run, source, detail, style);
+        write_details(out, run, source, detail, style);
     }
 }
 
-fn details(out: &mut String, run: &Run, source: &Source<'_, '_>, detail: Detail, style: &Style) {
-    let most_lines = if detail == Detail::Abridged { EVIDENCE_LINES } else { usize::MAX };
+fn write_details(
+    out: &mut String,
+    run: &Run,
+    source: &Source<'_, '_>,
+    detail: Detail,
+    style: &Style,
+) {
+    let max_lines = if detail == Detail::Abridged { EVIDENCE_LINES } else { usize::MAX };
     let rows = match source {
         Source::Finding(fault) => {
-            let has_several_systems = run
-                .verdict
-                .scenarios
-                .iter()
-                .any(|scenario| scenario.system != run.verdict.scenarios[0].system);
-            out.push_str(&diagnostic::body(fault, has_several_systems, most_lines, style));
+            let scenarios = &run.verdict.scenarios;
+            let has_several_systems =
+                scenarios.iter().any(|scenario| scenario.system != scenarios[0].system);
+            out.push_str(&diagnostic::body(fault, has_several_systems, max_lines, style));
             return;
         }
         Source::Crash(scenario) => rows_of_crash(scenario),
         Source::Failure(reason) => rows_of_failure(run, reason, detail),
     };
+
     for (name, text) in rows {
         let lines: Vec<&str> = text.lines().collect();
-        // A log ends with its reason.
         let shown = match name {
-            "log" if lines.len() > most_lines => {
-                format!("… {}", lines[lines.len() - most_lines..].join("\n"))
+            // The end of a log is kept, because it has the reason.
+            "log" if lines.len() > max_lines => {
+                format!("… {}", lines[lines.len() - max_lines..].join("\n"))
             }
-            "seen" if lines.len() > most_lines => format!("{} …", lines[..most_lines].join("\n")),
+            "seen" if lines.len() > max_lines => format!("{} …", lines[..max_lines].join("\n")),
             _ => lines.join("\n"),
         };
-        row(out, name, &shown, style);
+        write_row(out, name, &shown, style);
     }
 }
 
-fn rows_of_crash(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
-    let mut rows = vec![("seen", reason_of(scenario).to_owned())];
-    rows.extend(
-        violation::rows(scenario)
-            .into_iter()
-            .filter(|(name, _)| matches!(*name, "log" | "manifest")),
-    );
+/// The name of a row, and its text.
+type NamedRow = (&'static str, String);
+
+fn rows_of_crash(scenario: &ScenarioResult) -> Vec<NamedRow> {
+    let mut rows = violation::rows(scenario);
+    rows.retain(|(name, _)| matches!(*name, "log" | "manifest"));
+    rows.insert(0, ("seen", reason_of(scenario).to_owned()));
     rows
 }
 
-/// Everything that a reader needs about what did not hold for one reason.
-fn rows_of_failure(
-    run: &Run,
-    reason: &Reason<'_, '_>,
-    detail: Detail,
-) -> Vec<(&'static str, String)> {
+/// Returns the rows that describe the scenarios that did not pass for one reason.
+fn rows_of_failure(run: &Run, reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
     let scenario = reason.scenario;
-    let mut rows = Vec::new();
-    let mut of_violation = violation::rows(scenario);
-    if let [guarantee] = &reason.guarantees[..]
+    let mut violation_rows = violation::rows(scenario);
+    let mut rows = if let [guarantee] = &reason.guarantees[..]
         && !scenario.is_blocked()
     {
-        rows.push(("scenario", format!("{}{}", scenario.scenario, repeated(guarantee, scenario))));
-        rows.push((
-            "",
-            Place {
-                file: PathBuf::from(nearby(&scenario.place.file)).into(),
-                ..scenario.place.clone()
-            }
-            .to_string(),
-        ));
-        let others = guarantee
-            .scenarios
-            .iter()
-            .filter(|other| other.scenario != scenario.scenario && reason.is_of(other));
-        let names: BTreeSet<&str> = others.map(|other| other.scenario.as_str()).collect();
-        rows.extend(names.into_iter().map(|name| ("also", name.to_owned())));
+        scenario_rows(reason, guarantee)
     } else {
-        of_violation.retain(|(name, _)| !matches!(*name, "document" | "step"));
-        for guarantee in &reason.guarantees {
-            let citation = guarantee
-                .scenarios
-                .iter()
-                .filter(|other| reason.is_of(other))
-                .find_map(|other| other.citation());
-            let is_shown = detail != Detail::Abridged || rows.is_empty();
-            let citation = citation.filter(|citation| is_shown || citation.added_by_us);
-            rows.extend(
-                citation.map(|citation| ("document", format!("{}: {citation}", guarantee.id))),
-            );
-        }
+        violation_rows.retain(|(name, _)| !matches!(*name, "document" | "step"));
+        citation_rows(reason, detail)
+    };
+
+    rows.extend(violation_rows);
+    if let Some(evidence) = &scenario.evidence {
+        rows.push(("evidence", nearby(evidence)));
     }
-    rows.extend(of_violation);
-    rows.extend(scenario.evidence.iter().map(|evidence| ("evidence", nearby(evidence))));
-    rows.push(("again", again(run, scenario)));
+    rows.push(("again", rerun_command(run, scenario)));
+
     if detail == Detail::Abridged {
         rows.retain(|(name, _)| !matches!(*name, "scenario" | "" | "also" | "evidence"));
     }
     rows
 }
 
-fn row(out: &mut String, name: &str, text: &str, style: &Style) {
-    let (start, text) =
-        (format!("    {}  ", style.paint(Paint::Quiet, format!("{name:8}"))), harmless(text));
+/// Returns the name and location of the failed scenario, and the names of the guarantee's other
+/// scenarios that ended for the same reason.
+fn scenario_rows(reason: &Reason<'_, '_>, guarantee: &Guarantee<'_>) -> Vec<NamedRow> {
+    let scenario = reason.scenario;
+    let title = format!("{}{}", scenario.scenario, repetition_note(guarantee, scenario));
+    let file = PathBuf::from(nearby(&scenario.place.file));
+    let location = Place { file: file.into(), ..scenario.place.clone() };
+    let mut rows = vec![("scenario", title), ("", location.to_string())];
+
+    let other_names: BTreeSet<&str> = guarantee
+        .scenarios
+        .iter()
+        .filter(|other| other.scenario != scenario.scenario && reason.is_of(other))
+        .map(|other| other.scenario.as_str())
+        .collect();
+    rows.extend(other_names.into_iter().map(|name| ("also", name.to_owned())));
+    rows
+}
+
+/// Returns the citation of each guarantee's document. An abridged report has only the first one,
+/// and those that we added.
+fn citation_rows(reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
+    let mut rows = Vec::new();
+    for guarantee in &reason.guarantees {
+        let citation = guarantee
+            .scenarios
+            .iter()
+            .filter(|scenario| reason.is_of(scenario))
+            .find_map(|scenario| scenario.citation());
+        let Some(citation) = citation else { continue };
+        if detail != Detail::Abridged || rows.is_empty() || citation.added_by_us {
+            rows.push(("document", format!("{}: {citation}", guarantee.id)));
+        }
+    }
+    rows
+}
+
+fn write_row(out: &mut String, name: &str, text: &str, style: &Style) {
+    let label = format!("    {}  ", style.paint(Paint::Quiet, format!("{name:8}")));
+    let text = harmless(text);
     let line = match (name, style.width) {
         // YAML must keep its lines.
-        ("values", _) => Style::PLAIN.hanging(&start, &text),
+        ("values", _) => Style::PLAIN.hanging(&label, &text),
         ("again", Some(width)) => {
-            Style::PLAIN.hanging(&start, &continued(&text, width.saturating_sub(ROW)))
+            Style::PLAIN.hanging(&label, &continued(&text, width.saturating_sub(ROW)))
         }
-        _ => style.hanging(&start, &text),
+        _ => style.hanging(&label, &text),
     };
     let _ = writeln!(out, "{line}");
 }
 
-/// A command in lines of at most `room` columns, which a shell joins again.
-fn continued(command: &str, room: usize) -> String {
-    let Some(words) = shlex::split(command).filter(|_| Style::columns(command) > room) else {
+/// Breaks a command into lines of at most `width` columns, which a shell joins again.
+fn continued(command: &str, width: usize) -> String {
+    if Style::columns(command) <= width {
+        return command.to_owned();
+    }
+    let Some(words) = shlex::split(command) else {
         return command.to_owned();
     };
+
     let mut lines: Vec<String> = Vec::new();
-    // A flag stays with its value if both fit.
-    let fits = |flag: &str, value: &str| {
-        Style::columns(&shell_words([flag, value].into_iter())) + 2 <= room
-    };
-    for group in words.chunk_by(|flag, value| {
-        flag.starts_with("--") && !value.starts_with("--") && fits(flag, value)
-    }) {
+    for group in words.chunk_by(|flag, value| stay_together(flag, value, width)) {
         let group = shell_words(group.iter().map(String::as_str));
+        let added_width = 1 + Style::columns(&group) + CONTINUATION_WIDTH;
         match lines.last_mut() {
-            Some(last) if Style::columns(last) + 1 + Style::columns(&group) + 2 <= room => {
+            Some(last) if Style::columns(last) + added_width <= width => {
                 last.extend([" ", group.as_str()]);
             }
             _ => lines.push(group),
@@ -296,30 +325,40 @@ fn continued(command: &str, room: usize) -> String {
     lines.join(" \\\n")
 }
 
-/// The command line that tries it again.
-fn again(run: &Run, scenario: &ScenarioResult) -> String {
-    let chosen = run.chosen_by.iter().map(String::as_str);
-    command_line(
-        ["verify", &scenario.system]
-            .into_iter()
-            .chain(chosen)
-            .chain(["--guarantee", &scenario.guarantee]),
-    )
+/// Whether two words are a flag and its value, and fit on one line.
+fn stay_together(flag: &str, value: &str, width: usize) -> bool {
+    if !flag.starts_with("--") || value.starts_with("--") {
+        return false;
+    }
+    Style::columns(&shell_words([flag, value].into_iter())) + CONTINUATION_WIDTH <= width
 }
 
-/// How many of a scenario's repetitions ended in the same way, where there are several.
-fn repeated(guarantee: &Guarantee<'_>, scenario: &ScenarioResult) -> String {
-    let all = || guarantee.scenarios.iter().filter(|other| other.scenario == scenario.scenario);
-    let (repetitions, step) = (all().count(), step_and_message(&scenario.outcome).0);
+/// Returns the command line that runs the scenario's guarantee again.
+fn rerun_command(run: &Run, scenario: &ScenarioResult) -> String {
+    let mut arguments = vec!["verify", scenario.system.as_str()];
+    arguments.extend(run.chosen_by.iter().map(String::as_str));
+    arguments.extend(["--guarantee", scenario.guarantee.as_str()]);
+    command_line(arguments.into_iter())
+}
+
+/// Says how many of a scenario's repetitions ended in the same way. Empty if it ran only once.
+fn repetition_note(guarantee: &Guarantee<'_>, scenario: &ScenarioResult) -> String {
+    let mut runs = guarantee.scenarios.clone();
+    runs.retain(|other| other.scenario == scenario.scenario);
+    let repetitions = runs.len();
     if repetitions < 2 {
         return String::new();
     }
+
     let standing = scenario.outcome.standing();
-    let same = all()
-        .filter(|other| {
-            other.outcome.standing() == standing && step_and_message(&other.outcome).0 == step
-        })
-        .count();
+    let (step, _) = step_and_message(&scenario.outcome);
+    let mut same: usize = 0;
+    for other in runs {
+        let (other_step, _) = step_and_message(&other.outcome);
+        if other.outcome.standing() == standing && other_step == step {
+            same += 1;
+        }
+    }
     format!(" ({same} of {repetitions} repetitions)")
 }
 

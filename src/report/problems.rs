@@ -1,5 +1,8 @@
-//! The problems of a run, in the order in which to fix them. Each cause has one number, which all
-//! formats share. It renders nothing.
+//! Groups the failures and findings of a run into problems, in the order in which to fix them.
+//!
+//! One cause often shows up several times: as a failed scenario, as a crash and as a finding of a
+//! rule. These are merged into one problem with one number, which all report formats share. This
+//! module renders nothing.
 
 use super::{
     causes::{Reason, in_order, reason_of, reasons, without_names},
@@ -16,7 +19,7 @@ use crate::{
 };
 use std::cmp::Reverse;
 
-/// So many problems are shown whole, unless the reader asks for all.
+/// The number of problems that are shown in full, unless the user asks for all.
 pub(super) const SHOWN_WHOLE: usize = 5;
 
 /// How soon a problem must be fixed, the most urgent first.
@@ -46,7 +49,7 @@ impl Urgency {
     }
 }
 
-/// Where a problem's details are.
+/// A failure or finding that supplies the details of a problem.
 #[derive(Debug)]
 pub(super) enum Source<'g, 'v> {
     /// Scenarios that did not pass.
@@ -60,20 +63,20 @@ pub(super) enum Source<'g, 'v> {
 /// One thing to fix.
 #[derive(Debug)]
 pub(super) struct Problem<'g, 'v> {
-    /// From 1.
+    /// The position in the report, counted from 1.
     pub(super) number: usize,
     pub(super) urgency: Urgency,
-    /// The one that says most about the cause.
+    /// The source that says most about the cause.
     pub(super) source: Source<'g, 'v>,
     /// Further failures and findings with the same cause.
     pub(super) repeats: Vec<Source<'g, 'v>>,
-    /// All that it violates, blocks or puts a warning on.
+    /// The guarantees that it violates, blocks or puts a warning on.
     pub(super) affected: Vec<&'g Guarantee<'v>>,
     /// Indices into [`Results::findings`].
     pub(super) findings: Vec<usize>,
 }
 
-/// What the problems of a run are made from.
+/// The guarantees and findings of a run, from which its problems are derived.
 pub(super) struct Results<'v> {
     verdict: &'v Verdict,
     /// In the order of their ids, without those that a table of events shows.
@@ -88,20 +91,23 @@ impl<'v> Results<'v> {
         Self { verdict, guarantees, findings: verdict.findings() }
     }
 
-    /// By urgency, and then by how many guarantees they affect.
+    /// Returns the numbered problems, sorted by urgency and then by how many guarantees they
+    /// affect.
     pub(super) fn problems(&self) -> Vec<Problem<'_, 'v>> {
         let mut problems = one_for_each_cause(self.sources());
         for problem in &mut problems {
-            let affected = self
-                .guarantees
-                .iter()
-                .filter(|guarantee| guarantee.scenarios.iter().any(|one| problem.shows_in(one)));
-            problem.affected = affected.collect();
+            for guarantee in &self.guarantees {
+                if guarantee.scenarios.iter().any(|scenario| problem.shows_in(scenario)) {
+                    problem.affected.push(guarantee);
+                }
+            }
         }
+
         problems.sort_by_key(|problem| (problem.urgency, Reverse(problem.affected.len())));
         for (index, problem) in problems.iter_mut().enumerate() {
             problem.number = index + 1;
         }
+
         for index in 0..self.findings.len() {
             if let Some(owner) = self.owner_of(index, &problems) {
                 problems[owner].findings.push(index);
@@ -117,11 +123,11 @@ impl<'v> Results<'v> {
                 sources.push((urgency, Source::Failure(reason)));
             }
         }
-        sources.extend(
-            self.verdict
-                .bypassed_fault()
-                .map(|(scenario, _)| (Urgency::Blocker, Source::Crash(scenario))),
-        );
+
+        if let Some((scenario, _)) = self.verdict.bypassed_fault() {
+            sources.push((Urgency::Blocker, Source::Crash(scenario)));
+        }
+
         for fault in shared::group(&self.findings) {
             if !fault.all().all(|reported| only_repeats_a_failure(self.verdict, reported)) {
                 sources.push((urgency_of_finding(&fault.first.finding), Source::Finding(fault)));
@@ -130,30 +136,30 @@ impl<'v> Results<'v> {
         sources
     }
 
-    /// The position of the problem that a finding belongs to.
+    /// Returns the position of the problem that the finding at `index` belongs to.
     fn owner_of(&self, index: usize, problems: &[Problem<'_, '_>]) -> Option<usize> {
-        let is_its_fault = |source: &Source<'_, '_>| matches!(source, Source::Finding(fault) if fault.indices.contains(&index));
-        if let Some(owner) = problems.iter().position(|problem| problem.sources().any(is_its_fault))
-        {
-            return Some(owner);
+        for (position, problem) in problems.iter().enumerate() {
+            if problem.sources().any(|source| source.has_finding_at(index)) {
+                return Some(position);
+            }
         }
+
+        // Otherwise the finding belongs to the problem that ended its scenario.
         let Reported { system, finding, .. } = &self.findings[index];
-        let failed =
-            self.verdict.scenarios.iter().find(|scenario| {
-                scenario.system == *system && scenario.findings.contains(finding)
-            })?;
+        let mut scenarios = self.verdict.scenarios.iter();
+        let failed = scenarios
+            .find(|scenario| scenario.system == *system && scenario.findings.contains(finding))?;
         problems.iter().position(|problem| problem.ends(failed))
     }
 }
 
+/// Merges the sources that have the same cause into one problem each.
 fn one_for_each_cause<'g, 'v>(mut sources: Vec<(Urgency, Source<'g, 'v>)>) -> Vec<Problem<'g, 'v>> {
-    // The first source of a cause speaks for the others. A warning never speaks for an error.
+    // The first source of a cause represents the others. A warning never represents an error.
     sources.sort_by_key(|(urgency, source)| ((*urgency).max(Urgency::Error), source.rank()));
     let mut problems: Vec<Problem<'g, 'v>> = Vec::new();
     for (urgency, source) in sources {
-        if let Some(known) =
-            problems.iter_mut().find(|known| known.sources().any(|own| own.explains(&source)))
-        {
+        if let Some(known) = problems.iter_mut().find(|known| known.explains(&source)) {
             known.urgency = known.urgency.min(urgency);
             known.repeats.push(source);
         } else {
@@ -192,13 +198,8 @@ pub(super) fn of_finding<'p, 'g, 'v>(
     system: &str,
     finding: &Finding,
 ) -> Option<&'p Problem<'g, 'v>> {
-    let has_it = |source: &Source<'_, '_>| source.findings().contains(&(system, finding));
-    let exact = problems.iter().find(|problem| problem.sources().any(has_it));
-    exact.or_else(|| {
-        problems
-            .iter()
-            .find(|problem| problem.sources().any(|source| source.covers(system, finding)))
-    })
+    let exact = problems.iter().find(|problem| problem.lists_finding(system, finding));
+    exact.or_else(|| problems.iter().find(|problem| problem.covers(system, finding)))
 }
 
 /// The number of the problem of each finding, by the index of the finding.
@@ -234,7 +235,8 @@ pub(super) fn urgency_of_finding(finding: &Finding) -> Urgency {
     }
 }
 
-/// A violation that no rule explains has an error with the id of its guarantee.
+/// Whether the finding is the error that stands for a violation that no rule explains. Such an
+/// error has the id of its guarantee.
 fn only_repeats_a_failure(verdict: &Verdict, reported: &Reported) -> bool {
     let has_its_id = |scenario: &ScenarioResult| {
         scenario.guarantee == reported.finding.id && scenario.outcome != Outcome::Passed
@@ -242,24 +244,27 @@ fn only_repeats_a_failure(verdict: &Verdict, reported: &Reported) -> bool {
     reported.finding.severity == Severity::Error && verdict.scenarios.iter().any(has_its_id)
 }
 
-/// Whether two findings are one cause. Those of steps have the id of their guarantee, so only their
-/// texts or their fixes tell.
-fn is_same_cause(one: &Finding, other: &Finding) -> bool {
-    if one.place != other.place {
+/// Whether two findings have one cause. Findings of steps have the id of their guarantee, so they
+/// can only be compared by their texts or fixes.
+fn is_same_cause(first: &Finding, second: &Finding) -> bool {
+    if first.place != second.place {
         return false;
     }
-    if one.is_of_rule() && other.is_of_rule() {
-        return one.has_cause_of(other);
+    if first.is_of_rule() && second.is_of_rule() {
+        return first.has_cause_of(second);
     }
-    if one.id == other.id {
-        return one.subject == other.subject && one.text == other.text;
+    if first.id == second.id {
+        return first.subject == second.subject && first.text == second.text;
     }
-    let is_same_edit = one.place.is_some() && has_same_fix(one, other);
-    is_same_edit || one.text == other.text
+    let is_same_edit = first.place.is_some() && has_same_fix(first, second);
+    is_same_edit || first.text == second.text
 }
 
-fn has_same_fix(one: &Finding, other: &Finding) -> bool {
-    one.fix.as_ref().zip(other.fix.as_ref()).is_some_and(|(own, its)| own.text == its.text)
+fn has_same_fix(first: &Finding, second: &Finding) -> bool {
+    match (&first.fix, &second.fix) {
+        (Some(first_fix), Some(second_fix)) => first_fix.text == second_fix.text,
+        _ => false,
+    }
 }
 
 impl<'v> Source<'_, 'v> {
@@ -283,7 +288,13 @@ impl<'v> Source<'_, 'v> {
         }
     }
 
-    /// Lower for those that say more about their cause.
+    /// Whether this is a group of findings that has the finding at `index`.
+    fn has_finding_at(&self, index: usize) -> bool {
+        matches!(self, Self::Finding(fault) if fault.indices.contains(&index))
+    }
+
+    /// Returns a sort key that is lower for sources that say more about their cause. A scenario
+    /// whose cause a rule found comes before a bare finding, unless it was blocked.
     fn rank(&self) -> u8 {
         let Some(scenario) = self.scenario() else { return 1 };
         match (scenario.causes().next(), scenario.is_blocked()) {
@@ -294,7 +305,7 @@ impl<'v> Source<'_, 'v> {
         }
     }
 
-    /// Whether its details say what this finding says.
+    /// Whether one of its findings has the same cause as `finding`.
     fn covers(&self, system: &str, finding: &Finding) -> bool {
         self.findings()
             .into_iter()
@@ -313,16 +324,18 @@ impl<'v> Source<'_, 'v> {
             (Some(own), None) => findings
                 .iter()
                 .all(|(system, finding)| *system == own.system && is_echo(finding, own)),
-            (_, Some(its)) if its.causes().next().is_some() => false,
-            (Some(own), Some(its)) => is_same_crash(own, its),
-            (None, Some(its)) => self
+            // The other scenario has a known cause, and this source does not cover it.
+            (_, Some(theirs)) if theirs.causes().next().is_some() => false,
+            (Some(own), Some(theirs)) => is_same_crash(own, theirs),
+            (None, Some(theirs)) => self
                 .findings()
                 .iter()
-                .any(|(system, finding)| *system == its.system && quotes_crash(finding, its)),
+                .any(|(system, finding)| *system == theirs.system && quotes_crash(finding, theirs)),
             (None, None) => false,
         }
     }
 
+    /// Whether it kept the scenario from passing as written.
     fn ends(&self, scenario: &ScenarioResult) -> bool {
         match self {
             Self::Failure(reason) => reason.is_of(scenario),
@@ -349,43 +362,59 @@ impl<'v> Source<'_, 'v> {
     }
 }
 
-/// What crashed, and its log without times and addresses.
-fn crash_of(scenario: &ScenarioResult) -> Option<(String, Vec<String>)> {
-    let cause = scenario
-        .cause
-        .as_ref()
-        .filter(|_| matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }))?;
-    Some((
-        cause.text.to_lowercase(),
-        cause.last_words.iter().map(|line| without_names(line)).collect(),
-    ))
+/// A crash in a form that can be compared between scenarios.
+#[derive(PartialEq)]
+struct CrashSignature {
+    /// In lower case.
+    description: String,
+    /// The last lines of the log, without times and addresses.
+    log: Vec<String>,
 }
 
-/// Steps that meet one crash may name different lines.
-fn is_same_crash(one: &ScenarioResult, other: &ScenarioResult) -> bool {
-    one.system == other.system && crash_of(one).is_some_and(|crash| Some(crash) == crash_of(other))
+/// Returns `None` if nothing crashed, or if the scenario neither passed nor failed.
+fn crash_signature(scenario: &ScenarioResult) -> Option<CrashSignature> {
+    if !matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }) {
+        return None;
+    }
+    let cause = scenario.cause.as_ref()?;
+    Some(CrashSignature {
+        description: cause.text.to_lowercase(),
+        log: cause.last_words.iter().map(|line| without_names(line)).collect(),
+    })
 }
 
-/// An error must quote the log too: after a repair, the same container may crash for another
-/// reason.
+/// Whether two scenarios met the same crash. Their steps may still name different lines.
+fn is_same_crash(first: &ScenarioResult, second: &ScenarioResult) -> bool {
+    if first.system != second.system {
+        return false;
+    }
+    let crash = crash_signature(first);
+    crash.is_some() && crash == crash_signature(second)
+}
+
+/// Whether the finding's text describes the scenario's crash. An error must quote the log too:
+/// after a repair, the same container may crash for another reason.
 fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
-    let Some((what, log)) = crash_of(scenario) else { return false };
+    let Some(crash) = crash_signature(scenario) else { return false };
     let text = without_names(&finding.text);
-    let has_log = log.iter().all(|line| text.contains(line.as_str()));
-    finding.text.to_lowercase().contains(&what)
-        && (finding.severity == Severity::Warning || has_log)
+    let quotes_log = crash.log.iter().all(|line| text.contains(line.as_str()));
+    let names_crash = finding.text.to_lowercase().contains(&crash.description);
+    names_crash && (finding.severity == Severity::Warning || quotes_log)
 }
 
-/// Whether the finding only shows again why the scenario failed: by its crash, or as a warning of
-/// its guarantee about its line.
+/// Whether the finding only repeats why the scenario failed: it quotes the crash, or it is a
+/// warning of the scenario's guarantee that needs no other edit than one of its errors.
 fn is_echo(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let is_its_warning = finding.severity == Severity::Warning && finding.id == scenario.guarantee;
-    let is_same_edit = |error: &Finding| {
-        error.place == finding.place && (finding.fix.is_none() || has_same_fix(error, finding))
-    };
-    let needs_no_other_edit =
-        is_its_warning && finding.place.is_some() && scenario.errors().any(is_same_edit);
+    let needs_no_other_edit = is_its_warning
+        && finding.place.is_some()
+        && scenario.errors().any(|error| is_fixed_along_with(finding, error));
     needs_no_other_edit || quotes_crash(finding, scenario)
+}
+
+/// Whether the warning is on the error's line and has no fix of its own.
+fn is_fixed_along_with(warning: &Finding, error: &Finding) -> bool {
+    error.place == warning.place && (warning.fix.is_none() || has_same_fix(error, warning))
 }
 
 impl<'g, 'v> Problem<'g, 'v> {
@@ -393,16 +422,30 @@ impl<'g, 'v> Problem<'g, 'v> {
         std::iter::once(&self.source).chain(&self.repeats)
     }
 
+    /// Whether `other` adds no cause to one of its sources.
+    fn explains(&self, other: &Source<'g, 'v>) -> bool {
+        self.sources().any(|source| source.explains(other))
+    }
+
+    /// Whether its details show exactly this finding.
+    fn lists_finding(&self, system: &str, finding: &Finding) -> bool {
+        self.sources().any(|source| source.findings().contains(&(system, finding)))
+    }
+
+    /// Whether its details show a finding with the same cause.
+    fn covers(&self, system: &str, finding: &Finding) -> bool {
+        self.sources().any(|source| source.covers(system, finding))
+    }
+
     /// Whether it kept the scenario from passing as written.
     pub(super) fn ends(&self, scenario: &ScenarioResult) -> bool {
         self.sources().any(|source| source.ends(scenario))
     }
 
+    /// Whether it ended the scenario or is the cause of one of the scenario's findings.
     fn shows_in(&self, scenario: &ScenarioResult) -> bool {
-        let is_own = |finding: &Finding| {
-            self.sources().any(|source| source.covers(&scenario.system, finding))
-        };
-        self.ends(scenario) || scenario.findings.iter().any(is_own)
+        self.ends(scenario)
+            || scenario.findings.iter().any(|finding| self.covers(&scenario.system, finding))
     }
 
     /// `[1] Sentinel cannot resolve its master's name`.
@@ -410,7 +453,7 @@ impl<'g, 'v> Problem<'g, 'v> {
         format!("[{}] {}", self.number, self.source.title())
     }
 
-    /// What is wrong: the cause that a rule found, or else what was seen.
+    /// Returns the cause that a rule found, or else the symptom that the scenario saw.
     pub(super) fn text(&self) -> String {
         let scenario = match &self.source {
             Source::Finding(fault) => return harmless(&fault.first.finding.text),

@@ -1,9 +1,12 @@
-//! Live progress: the running step of each scenario, what it waits for and the time that this
-//! wait's limit leaves; lines of the finished where nothing can be drawn over.
+//! Shows the progress of a run.
+//!
+//! A terminal gets a frame that is redrawn in place. It has the current step of each scenario, what
+//! the step waits for, and the time until that wait times out. A log gets a line for each finished
+//! scenario, and a periodic reminder of what is still running.
 
 use super::{
     Event, Purpose, Style,
-    causes::{Key, reason_of as because, sign, word},
+    causes::{Key, reason_of, sign, word},
     pulls::Pulls,
     style::{Paint, harmless, inert, plural, seconds},
     survival::so_far,
@@ -19,40 +22,45 @@ use std::{
 };
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// Most running scenarios shown at once.
+/// The maximum number of rows for running scenarios.
 const SHOWN: usize = 8;
-/// How often the picture is redrawn.
+/// How often the frame is redrawn.
 const TICK: Duration = Duration::from_millis(100);
-/// How often a log gets what is awaited.
+/// How often a log is reminded of what is still running.
 const REMINDER: Duration = Duration::from_secs(15);
+/// The width of the frame if that of the terminal is unknown.
+const DEFAULT_WIDTH: usize = 80;
+/// The minimum width of the frame's first column.
+const MIN_NAME_WIDTH: usize = 8;
 
-/// Shows a run while it goes on.
+/// Turns the events of a run into lines of progress.
 pub trait Screen: Send {
-    /// Takes an event in and returns the lines that stay.
+    /// Handles an event and returns the lines to print permanently.
     fn take(&mut self, event: Event, now: Instant) -> Vec<String>;
-    /// The picture of what goes on now.
+    /// Returns the lines that show the current state. The next frame replaces them.
     fn frame(&self, now: Instant) -> Vec<String>;
-    /// Whether the picture can be drawn over.
+    /// Whether the output can be redrawn in place.
     fn is_live(&self) -> bool;
-    /// What goes on now, as lines for a log.
+    /// Returns the current state as lines for a log.
     fn reminder(&self, _now: Instant) -> Vec<String> {
         Vec::new()
     }
 }
 
-/// What is known of a run while it runs.
+/// The usual progress display: counts of finished scenarios, and the steps of running ones.
 #[derive(Debug)]
 pub struct Progress {
     style: Style,
     started: Instant,
     purpose: Purpose,
     selected: Vec<String>,
+    /// By the scenario's index in `selected`.
     running: BTreeMap<usize, Running>,
     pulls: Pulls,
     done: usize,
-    /// How scenarios ended; what became of writes is reported in a table.
+    /// The number of scenarios with each outcome, except those that a table of events reports.
     finished: BTreeMap<Standing, usize>,
-    /// Each cause with the guarantee of which it was reported.
+    /// The first guarantee for which each cause was reported.
     shown: BTreeMap<Key, String>,
 }
 
@@ -77,7 +85,7 @@ impl Running {
     }
 }
 
-/// A scenario, and how many others do the same.
+/// A running scenario, and the number of others that are in the same step and wait.
 struct Group<'a> {
     id: &'a str,
     running: &'a Running,
@@ -94,14 +102,25 @@ impl Group<'_> {
     }
 
     fn line(&self, now: Instant) -> String {
-        let waits =
-            |waiting: &Waiting| format!(" (waits for {}, {})", waiting.what, left(waiting, now));
-        format!(
-            "{}  {}{}",
-            self.name(),
-            self.running.step(),
-            self.running.waiting.as_ref().map(waits).unwrap_or_default()
-        )
+        let wait = match &self.running.waiting {
+            Some(waiting) => format!(" (waits for {}, {})", waiting.what, left(waiting, now)),
+            None => String::new(),
+        };
+        format!("{}  {}{wait}", self.name(), self.running.step())
+    }
+
+    /// Returns the step and the time for the group's row in the frame. The time counts down during
+    /// a wait, and up otherwise.
+    fn activity_and_time(&self, now: Instant) -> (String, String) {
+        let running = self.running;
+        match &running.waiting {
+            Some(waiting) => {
+                (format!("{} · waits for {}", running.step(), waiting.what), left(waiting, now))
+            }
+            None => {
+                (running.step().to_owned(), seconds(now.saturating_duration_since(running.since)))
+            }
+        }
     }
 }
 
@@ -112,32 +131,30 @@ fn not_shown(groups: &[Group<'_>]) -> Option<String> {
 }
 
 impl Progress {
-    /// Nothing has happened yet.
+    /// Creates the display for a run that starts at `now`.
     #[must_use]
     pub fn new(style: Style, now: Instant) -> Self {
-        let (running, finished, shown) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let pulls = Pulls::default();
         Self {
             style,
             started: now,
             purpose: Purpose::Verify,
             selected: Vec::new(),
-            running,
-            pulls,
+            running: BTreeMap::new(),
+            pulls: Pulls::default(),
             done: 0,
-            finished,
-            shown,
+            finished: BTreeMap::new(),
+            shown: BTreeMap::new(),
         }
     }
 
     /// The running scenarios, grouped by their step and what it waits for. The one that has run
     /// longest comes first.
     fn groups(&self) -> Vec<Group<'_>> {
-        let mut all: Vec<(&usize, &Running)> = self.running.iter().collect();
-        all.sort_by_key(|(_, running)| running.since);
+        let mut oldest_first: Vec<(&usize, &Running)> = self.running.iter().collect();
+        oldest_first.sort_by_key(|(_, running)| running.since);
 
         let mut groups: Vec<Group<'_>> = Vec::new();
-        for (index, running) in all {
+        for (index, running) in oldest_first {
             match groups.iter_mut().find(|group| group.running.activity() == running.activity()) {
                 Some(group) => group.others += 1,
                 None => groups.push(Group {
@@ -150,42 +167,136 @@ impl Progress {
         groups
     }
 
-    /// The line of a finished scenario; one that ended for the reason of an earlier guarantee names
-    /// that.
+    /// Returns the line of a finished scenario. `as_first` is an earlier guarantee that ended for
+    /// the same reason.
     fn finished_line(&self, result: &ScenarioResult, as_first: Option<&str>) -> String {
         let standing = result.outcome.standing();
-        let (sign, paint) = match result.outcome {
-            Outcome::Passed if !result.findings.is_empty() => super::terminal::WARNING,
-            _ if result.is_blocked() => super::terminal::BLOCKED,
-            _ => sign(standing),
-        };
-        let reason = because(result).lines().next().unwrap_or_default();
-        let shown = match (&result.outcome, as_first) {
-            (Outcome::Passed, _) => String::new(),
-            (_, Some(first)) if result.is_blocked() => format!(": blocked, see {first}"),
-            (_, None) if result.is_blocked() => format!(": blocked ({reason})"),
-            (_, Some(first)) => format!(": {}, as {first}", word(standing)),
-            (Outcome::Unsupported { capability, .. }, None) => {
-                format!(": {}: {capability}", word(standing))
-            }
-            (Outcome::Skipped { .. } | Outcome::Broken { .. }, None) => {
-                format!(": {}: {reason}", word(standing))
-            }
-            (Outcome::Failed { .. }, None) => format!(": {reason}"),
-        };
         let total = self.selected.len();
         let digits = total.to_string().len();
         let number = self.style.paint(Paint::Quiet, format!("[{:digits$}/{total}]", self.done));
         if let Some(survival) = &result.survival {
             return format!("{number} {}", so_far(survival, standing, &self.style));
         }
+
+        let (sign, paint) = match result.outcome {
+            Outcome::Passed if !result.findings.is_empty() => super::terminal::WARNING,
+            _ if result.is_blocked() => super::terminal::BLOCKED,
+            _ => sign(standing),
+        };
         let line = format!(
-            "{}  {} {}{shown}",
+            "{}  {} {}{}",
             result.guarantee,
             harmless(&result.scenario),
-            seconds(result.took)
+            seconds(result.took),
+            outcome_suffix(result, as_first)
         );
         format!("{number} {} {}", self.style.paint(paint, sign), harmless(&line))
+    }
+
+    fn start_step(&mut self, index: usize, text: &str, now: Instant) {
+        let is_event =
+            self.selected.get(index).is_some_and(|name| name.parse::<survival::Event>().is_ok());
+        let step = if is_event { phase(text) } else { text };
+        self.running.insert(index, Running::of(step, now));
+    }
+
+    /// Counts a finished scenario, and returns its line unless it can wait for the final report.
+    fn finish_scenario(&mut self, index: usize, result: &ScenarioResult) -> Option<String> {
+        self.running.remove(&index);
+        let standing = result.outcome.standing();
+        self.done += 1;
+        if result.survival.is_none() {
+            *self.finished.entry(standing).or_default() += 1;
+        }
+
+        // A terminal shows each new failure at once. The final report has the rest, including the
+        // table of what each Redis keeps.
+        let is_expected = standing <= Standing::NotProven || self.purpose == Purpose::Mutants;
+        let earlier = self.record_cause(result);
+        let can_wait = is_expected || earlier.is_some() || result.survival.is_some();
+        if self.style.live && can_wait {
+            return None;
+        }
+        Some(self.finished_line(result, earlier.as_deref()))
+    }
+
+    /// Remembers the scenario's cause. Returns the guarantee for which this cause was first
+    /// reported, if that is another guarantee.
+    fn record_cause(&mut self, result: &ScenarioResult) -> Option<String> {
+        let cause = Key::of(result)?;
+        let first = self.shown.entry(cause).or_insert_with(|| result.guarantee.clone());
+        if *first == result.guarantee { None } else { Some(first.clone()) }
+    }
+
+    /// Returns the lines that say what was running when the run was interrupted.
+    fn interruption_lines(
+        &self,
+        other_activities: impl IntoIterator<Item = String>,
+        now: Instant,
+    ) -> Vec<String> {
+        let mut activities: Vec<String> =
+            self.groups().iter().map(|group| group.line(now)).collect();
+        activities.extend(other_activities);
+
+        let heading = if activities.is_empty() {
+            "interrupted"
+        } else {
+            "interrupted; taking everything down. It was doing:"
+        };
+        let mut lines = vec![self.style.paint(Paint::Odd, heading)];
+        lines.extend(activities.iter().map(|activity| format!("  {}", harmless(activity))));
+        lines
+    }
+
+    fn width(&self) -> usize {
+        self.style.width.unwrap_or(DEFAULT_WIDTH)
+    }
+
+    /// Returns the first line of the frame: the finished scenarios, the time and the outcomes.
+    fn counts_line(&self, now: Instant) -> String {
+        let mut counts = format!(
+            "{}/{} scenarios · {}",
+            self.done,
+            self.selected.len(),
+            seconds(now.duration_since(self.started))
+        );
+        for (standing, number) in &self.finished {
+            let (sign, _) = sign(*standing);
+            counts.push_str(&format!(" · {sign} {number}"));
+        }
+        self.style.paint(Paint::Strong, Style::cut(&counts, self.width()))
+    }
+
+    /// Returns a row of the frame, with `time` at the right edge.
+    fn row(&self, name: &str, name_width: usize, text: &str, time: &str) -> String {
+        // Two blanks stand before each of the three columns.
+        const GAPS: usize = 6;
+
+        let text_width = self.width().saturating_sub(GAPS + name_width + time.chars().count());
+        format!(
+            "  {name:name_width$}  {}  {}",
+            Style::fit(text, text_width),
+            self.style.paint(Paint::Quiet, time)
+        )
+    }
+}
+
+/// Says why a scenario did not pass, or refers to `earlier`, a guarantee with the same cause.
+fn outcome_suffix(result: &ScenarioResult, earlier: Option<&str>) -> String {
+    let standing = result.outcome.standing();
+    let reason = reason_of(result).lines().next().unwrap_or_default();
+    match (&result.outcome, earlier) {
+        (Outcome::Passed, _) => String::new(),
+        (_, Some(first)) if result.is_blocked() => format!(": blocked, see {first}"),
+        (_, None) if result.is_blocked() => format!(": blocked ({reason})"),
+        (_, Some(first)) => format!(": {}, as {first}", word(standing)),
+        (Outcome::Unsupported { capability, .. }, None) => {
+            format!(": {}: {capability}", word(standing))
+        }
+        (Outcome::Skipped { .. } | Outcome::Broken { .. }, None) => {
+            format!(": {}: {reason}", word(standing))
+        }
+        (Outcome::Failed { .. }, None) => format!(": {reason}"),
     }
 }
 
@@ -195,28 +306,19 @@ impl Screen for Progress {
         match event {
             Event::RunStarted { run_id, purpose, selected, jobs } => {
                 *self = Self { purpose, selected, ..Self::new(self.style, now) };
-                let what = match purpose {
+                let variant = match purpose {
                     Purpose::Verify => "",
                     Purpose::Baseline => ", unchanged",
                     Purpose::Mutants => ", under mutants",
                 };
-                let line = format!(
-                    "run {run_id}: {}{what}, {jobs} at once",
-                    plural(self.selected.len(), "scenario")
-                );
+                let scenarios = plural(self.selected.len(), "scenario");
+                let line = format!("run {run_id}: {scenarios}{variant}, {jobs} at once");
                 lines.push(self.style.paint(Paint::Quiet, line));
             }
             Event::ScenarioStarted { index } => {
-                drop(self.running.insert(index, Running::of("", now)));
+                self.running.insert(index, Running::of("", now));
             }
-            Event::StepStarted { index, text } => {
-                let is_event = self
-                    .selected
-                    .get(index)
-                    .is_some_and(|name| name.parse::<survival::Event>().is_ok());
-                self.running
-                    .insert(index, Running::of(if is_event { phase(&text) } else { &text }, now));
-            }
+            Event::StepStarted { index, text } => self.start_step(index, &text, now),
             Event::StepWaits { index, waiting } => {
                 if let Some(running) = self.running.get_mut(&index) {
                     running.waiting =
@@ -224,41 +326,16 @@ impl Screen for Progress {
                 }
             }
             Event::ScenarioFinished { index, result } => {
-                self.running.remove(&index);
-                let standing = result.outcome.standing();
-                self.done += 1;
-                if result.survival.is_none() {
-                    *self.finished.entry(standing).or_default() += 1;
-                }
-                // On a terminal the final report shows what held; what did not must not wait for
-                // it.
-                let expected = standing <= Standing::NotProven || self.purpose == Purpose::Mutants;
-                let first = Key::of(&result).map(|key| {
-                    self.shown.entry(key).or_insert_with(|| result.guarantee.clone()).clone()
-                });
-                let first = first.filter(|first| *first != result.guarantee);
-                // What each Redis keeps is reported in its table.
-                let is_reported = expected || first.is_some() || result.survival.is_some();
-                if !self.style.live || !is_reported {
-                    lines.push(self.finished_line(&result, first.as_deref()));
-                }
+                lines.extend(self.finish_scenario(index, &result));
             }
             Event::ImageComes { image, progress } => {
-                lines.extend(self.pulls.take(&image, progress, now).filter(|_| !self.style.live));
+                let announcement = self.pulls.take(&image, progress, now);
+                if !self.style.live {
+                    lines.extend(announcement);
+                }
             }
             Event::Remark(remark) if !self.style.live => lines.push(harmless(&remark)),
-            Event::Interrupted { doing } => {
-                let running = self.groups().into_iter().map(|group| group.line(now));
-                let doing: Vec<String> =
-                    running.chain(doing).map(|doing| format!("  {}", harmless(&doing))).collect();
-                let shown = if doing.is_empty() {
-                    "interrupted"
-                } else {
-                    "interrupted; taking everything down. It was doing:"
-                };
-                lines.push(self.style.paint(Paint::Odd, shown));
-                lines.extend(doing);
-            }
+            Event::Interrupted { doing } => lines.extend(self.interruption_lines(doing, now)),
             Event::ClientsWrote { .. }
             | Event::FaultAnnounced { .. }
             | Event::SceneOpened { .. }
@@ -269,51 +346,25 @@ impl Screen for Progress {
     }
 
     fn frame(&self, now: Instant) -> Vec<String> {
-        let width = self.style.width.unwrap_or(80);
         let groups = self.groups();
-        let names = self
-            .selected
-            .iter()
-            .map(String::len)
-            .chain(groups.iter().map(|group| group.name().len()))
-            .fold(8, usize::max);
-        let row = |id: &str, text: &str, time: &str| {
-            let room = width.saturating_sub(2 + names + 2 + 2 + time.chars().count());
-            format!(
-                "  {id:names$}  {}  {}",
-                Style::fit(text, room),
-                self.style.paint(Paint::Quiet, time)
-            )
-        };
-        let mut counts = format!(
-            "{}/{} scenarios · {}",
-            self.done,
-            self.selected.len(),
-            seconds(now.duration_since(self.started))
-        );
-        for (standing, number) in &self.finished {
-            counts.push_str(&format!(" · {} {number}", sign(*standing).0));
+        let id_widths = self.selected.iter().map(String::len);
+        let group_widths = groups.iter().map(|group| group.name().len());
+        let name_width = id_widths.chain(group_widths).fold(MIN_NAME_WIDTH, usize::max);
+
+        let mut lines = Vec::new();
+        if !self.selected.is_empty() {
+            lines.push(self.counts_line(now));
         }
-        let counts = (!self.selected.is_empty())
-            .then(|| self.style.paint(Paint::Strong, Style::cut(&counts, width)));
-        let mut lines = Vec::from_iter(counts);
         for group in groups.iter().take(SHOWN) {
-            let running = group.running;
-            let (text, time) = match &running.waiting {
-                Some(waiting) => {
-                    (format!("{} · waits for {}", running.step(), waiting.what), left(waiting, now))
-                }
-                None => (
-                    running.step().to_owned(),
-                    seconds(now.saturating_duration_since(running.since)),
-                ),
-            };
-            lines.push(row(&group.name(), &text, &time));
+            let (activity, time) = group.activity_and_time(now);
+            lines.push(self.row(&group.name(), name_width, &activity, &time));
         }
-        lines.extend(
-            not_shown(&groups).map(|line| self.style.paint(Paint::Quiet, format!("  {line}"))),
-        );
-        lines.extend(self.pulls.lines(now).map(|(text, speed)| row("image", &text, &speed)));
+        if let Some(line) = not_shown(&groups) {
+            lines.push(self.style.paint(Paint::Quiet, format!("  {line}")));
+        }
+        for (text, speed) in self.pulls.lines(now) {
+            lines.push(self.row("image", name_width, &text, &speed));
+        }
         lines
     }
 
@@ -335,7 +386,7 @@ impl Screen for Progress {
     }
 }
 
-/// What a step of an event does. The user wrote no feature, and does not know its steps.
+/// Describes a step of a built-in event. The user wrote no feature, and does not know its steps.
 fn phase(step: &str) -> &str {
     match step.split(' ').next() {
         Some("Given") => "starting Redis",
@@ -351,9 +402,9 @@ fn left(waiting: &Waiting, now: Instant) -> String {
     format!("{} s left", waiting.until.saturating_duration_since(now).as_secs())
 }
 
-/// Shows events until the run is finished or its sender is gone; blocks the thread only in writing.
+/// Shows events until the run is finished or the sender is dropped. Only writing blocks the thread.
 ///
-/// A stream that takes no more bytes ends the showing, not the run.
+/// If a write to `out` fails, the display stops and the run continues.
 pub async fn show(
     mut events: UnboundedReceiver<Event>,
     mut screen: impl Screen,
@@ -361,12 +412,13 @@ pub async fn show(
 ) {
     let mut ticks = tokio::time::interval(TICK);
     let mut reminders = tokio::time::interval_at(tokio::time::Instant::now() + REMINDER, REMINDER);
-    let mut drawn = 0;
-    let mut open = true;
+    let mut drawn_lines = 0;
+    let mut is_writable = true;
+
     loop {
-        // Lines that stay are written at once; the picture follows the clock, or sixteen busy
+        // Permanent lines are written at once. The frame follows the clock, or sixteen busy
         // scenarios would make it flicker.
-        let (lines, tick) = tokio::select! {
+        let (lines, is_tick) = tokio::select! {
             event = events.recv() => match event {
                 None | Some(Event::RunFinished) => break,
                 Some(event) => (screen.take(event, Instant::now()), false),
@@ -374,25 +426,33 @@ pub async fn show(
             _ = ticks.tick() => (Vec::new(), true),
             _ = reminders.tick(), if !screen.is_live() => (screen.reminder(Instant::now()), false),
         };
-        let live = screen.is_live();
-        if !open || (lines.is_empty() && !(live && tick)) {
+        let is_live = screen.is_live();
+        let needs_drawing = !lines.is_empty() || (is_live && is_tick);
+        if !is_writable || !needs_drawing {
             continue;
         }
-        let frame = if live { screen.frame(Instant::now()) } else { Vec::new() };
-        let mut picture = erase(drawn);
+
+        let frame = if is_live { screen.frame(Instant::now()) } else { Vec::new() };
+        let mut output = erase(drawn_lines);
         for line in lines.iter().chain(&frame) {
-            picture.push_str(&inert(line));
-            picture.push('\n');
+            output.push_str(&inert(line));
+            output.push('\n');
         }
-        drawn = frame.len();
-        open = out.write_all(picture.as_bytes()).and_then(|()| out.flush()).is_ok();
+        drawn_lines = frame.len();
+        is_writable = write_and_flush(&mut out, &output).is_ok();
     }
-    if open && out.write_all(erase(drawn).as_bytes()).and_then(|()| out.flush()).is_err() {
+
+    if is_writable && write_and_flush(&mut out, &erase(drawn_lines)).is_err() {
         tracing::debug!("standard error was closed before the progress was erased");
     }
 }
 
-/// Moves back over the last picture and clears it.
+fn write_and_flush(out: &mut impl Write, text: &str) -> std::io::Result<()> {
+    out.write_all(text.as_bytes())?;
+    out.flush()
+}
+
+/// Returns the escape sequence that moves the cursor up over the last frame and clears it.
 fn erase(lines: usize) -> String {
     if lines == 0 { String::new() } else { format!("\x1b[{lines}A\x1b[J") }
 }

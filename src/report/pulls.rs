@@ -1,24 +1,50 @@
-//! Images that come from registries, as the progress of a run shows them.
+//! Tracks the images that are being pulled, for the progress display.
 
 use super::style::harmless;
 use crate::targets::image_store::{Progress, Stage};
 use bytesize::{ByteSize, Display};
 use std::{collections::BTreeMap, time::Instant};
 
-/// The images that come now, by their names in the manifests.
+/// The download speed is averaged over at least this time.
+const MIN_ELAPSED_MS: u128 = 100;
+
+/// The pulls in progress, by the image's name in the manifests.
 #[derive(Debug, Default)]
-pub(super) struct Pulls(BTreeMap<String, Pull>);
+pub(super) struct Pulls(BTreeMap<String, ImagePull>);
 
 #[derive(Debug)]
-struct Pull {
+struct ImagePull {
     since: Instant,
-    /// Bytes that were there before.
-    before: u64,
-    now: Progress,
+    /// The bytes that were already downloaded at `since`.
+    initial_bytes: u64,
+    progress: Progress,
+}
+
+impl ImagePull {
+    /// Returns the state of the pull, and its speed. The speed is empty if it is not known.
+    fn describe(&self, image: &str, now: Instant) -> (String, String) {
+        let image = harmless(image);
+        let total = self.progress.total;
+        match self.progress.stage {
+            Stage::Unpack => (format!("{image} · unpacks {}", size(total)), String::new()),
+            Stage::Download if total == 0 => (format!("{image} · Docker pulls it"), String::new()),
+            Stage::Download => {
+                let state = format!("{image} · {} of {}", size(self.progress.done), size(total));
+                (state, format!("{}/s", size(self.bytes_per_second(now))))
+            }
+        }
+    }
+
+    fn bytes_per_second(&self, now: Instant) -> u64 {
+        let elapsed_ms = now.saturating_duration_since(self.since).as_millis().max(MIN_ELAPSED_MS);
+        let downloaded = u128::from(self.progress.done.saturating_sub(self.initial_bytes));
+        u64::try_from(downloaded * 1000 / elapsed_ms).unwrap_or(u64::MAX)
+    }
 }
 
 impl Pulls {
-    /// Takes in how far an image is, and returns a line when it begins to come.
+    /// Records the progress of a pull, which is `None` once it has ended. Returns a line to print
+    /// if the pull has just begun.
     pub(super) fn take(
         &mut self,
         image: &str,
@@ -30,44 +56,26 @@ impl Pulls {
             return None;
         };
         if let Some(pull) = self.0.get_mut(image) {
-            pull.now = progress;
+            pull.progress = progress;
             return None;
         }
-        self.0.insert(image.to_owned(), Pull { since: now, before: progress.done, now: progress });
+
+        let pull = ImagePull { since: now, initial_bytes: progress.done, progress };
+        self.0.insert(image.to_owned(), pull);
         if progress.total == 0 {
             return Some(format!("pulling {}", harmless(image)));
         }
         Some(format!("pulling {}, {}", harmless(image), size(progress.total)))
     }
 
-    /// The same for a log.
+    /// Returns a line for a log about each pull in progress.
     pub(super) fn reminder(&self, now: Instant) -> Vec<String> {
         self.lines(now).map(|(text, _)| format!("still pulling {text}")).collect()
     }
 
-    /// What is done with each image, and how fast.
+    /// Returns the state and the speed of each pull.
     pub(super) fn lines(&self, now: Instant) -> impl Iterator<Item = (String, String)> {
-        self.0.iter().map(
-            move |(image, Pull { since, before, now: Progress { stage, done, total } })| {
-                let image = harmless(image);
-                match stage {
-                    Stage::Unpack => (format!("{image} · unpacks {}", size(*total)), String::new()),
-                    Stage::Download if *total == 0 => {
-                        (format!("{image} · Docker pulls it"), String::new())
-                    }
-                    Stage::Download => {
-                        let milliseconds =
-                            now.saturating_duration_since(*since).as_millis().max(100);
-                        let speed = u128::from(done.saturating_sub(*before)) * 1000 / milliseconds;
-                        let speed = size(u64::try_from(speed).unwrap_or(u64::MAX));
-                        (
-                            format!("{image} · {} of {}", size(*done), size(*total)),
-                            format!("{speed}/s"),
-                        )
-                    }
-                }
-            },
-        )
+        self.0.iter().map(move |(image, pull)| pull.describe(image, now))
     }
 }
 

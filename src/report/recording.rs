@@ -1,4 +1,4 @@
-//! Keeps what a terminal shows: every moment for a player, and the end as a picture.
+//! Records terminal output, both as an asciinema cast and as an SVG image of the final screen.
 
 use super::Style;
 use maud::{Markup, html};
@@ -8,27 +8,28 @@ use std::{
     time::Instant,
 };
 
-/// Columns of a recording where no terminal has more.
+/// The minimum number of columns of a recording.
 const COLUMNS: usize = 100;
-/// Points between two lines of the picture, and what a letter takes.
-const LINE: usize = 18;
-const LETTER: f64 = 8.4;
-/// The margin of the picture.
+/// The height of a line in the image, in SVG units.
+const LINE_HEIGHT: usize = 18;
+/// The distance from the top of a line to its baseline.
+const BASELINE: usize = 13;
+const CHARACTER_WIDTH: f64 = 8.4;
 const MARGIN: usize = 16;
 
-/// Writes on, and keeps what was written.
+/// A writer that passes its output on and records it.
 pub struct Recording<W> {
     out: W,
     columns: usize,
     began: Instant,
-    /// In the format of asciinema, version 2.
+    /// A line for each write, in version 2 of asciinema's format.
     moments: String,
-    /// What stands on the screen.
+    /// The lines that are currently on the screen.
     lines: Vec<String>,
 }
 
 impl<W: Write> Recording<W> {
-    /// Nothing is on the screen, which has this style.
+    /// Starts recording an empty screen that has this style.
     pub fn of(out: W, style: &Style) -> Self {
         Self {
             out,
@@ -39,27 +40,28 @@ impl<W: Write> Recording<W> {
         }
     }
 
-    /// All moments, for a player such as that of asciinema.
+    /// Returns the recording as an asciinema cast.
     #[must_use]
     pub fn moments(&self) -> String {
         let header = json!({ "version": 2, "width": self.columns, "height": 40 });
         format!("{header}\n{}", self.moments)
     }
 
-    /// What stands on the screen, as SVG.
+    /// Returns the current screen as SVG.
     #[must_use]
     pub fn picture(&self) -> String {
         picture(&self.lines)
     }
 
-    /// Follows what a terminal does: lines go back, are cleared and written.
-    fn follow(&mut self, text: &str) {
+    /// Updates the screen as a terminal would. The text may begin with the escape sequence that
+    /// moves up by some lines and clears them.
+    fn update_screen(&mut self, text: &str) {
         let mut rest = text;
-        if let Some((back, after)) =
-            text.strip_prefix("\x1b[").and_then(|text| text.split_once("A\x1b[J"))
-            && let Ok(back) = back.parse::<usize>()
+        if let Some(sequence) = text.strip_prefix("\x1b[")
+            && let Some((count, after)) = sequence.split_once("A\x1b[J")
+            && let Ok(erased) = count.parse::<usize>()
         {
-            self.lines.truncate(self.lines.len().saturating_sub(back));
+            self.lines.truncate(self.lines.len().saturating_sub(erased));
             rest = after;
         }
         self.lines.extend(rest.lines().map(ToOwned::to_owned));
@@ -67,13 +69,13 @@ impl<W: Write> Recording<W> {
 }
 
 impl<W: Write> Write for Recording<W> {
-    /// Takes whole lines, as progress writes them.
+    /// Expects whole lines, as the progress display writes them.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.out.write_all(bytes)?;
         let text = String::from_utf8_lossy(bytes);
         let moment = json!([self.began.elapsed().as_secs_f64(), "o", text.replace('\n', "\r\n")]);
         self.moments.push_str(&format!("{moment}\n"));
-        self.follow(&text);
+        self.update_screen(&text);
         Ok(bytes.len())
     }
 
@@ -82,25 +84,30 @@ impl<W: Write> Write for Recording<W> {
     }
 }
 
-/// Lines of a terminal as SVG that needs nothing from outside.
+/// Renders the lines of a terminal as a self-contained SVG image.
 fn picture(lines: &[String]) -> String {
-    let height = lines.len() * LINE + 2 * MARGIN;
+    let height = lines.len() * LINE_HEIGHT + 2 * MARGIN;
     let columns = lines.iter().map(|line| Style::columns(line)).max().unwrap_or(0).max(COLUMNS);
     #[expect(clippy::cast_precision_loss, reason = "a terminal has few columns")]
-    let width = (columns as f64).mul_add(LETTER, 2.0 * MARGIN as f64);
-    let row = |(number, line): (usize, &String)| {
-        html! { text x=(MARGIN) y=(MARGIN + number * LINE + 13) xml:space="preserve" { @for part in parts(line) { (part) } } }
-    };
-    let drawn = html! {
-        svg xmlns="http://www.w3.org/2000/svg" width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) font-family="ui-monospace, Menlo, Consolas, monospace" font-size="14" fill="#d8dee6" {
+    let width = (columns as f64).mul_add(CHARACTER_WIDTH, 2.0 * MARGIN as f64);
+
+    let image = html! {
+        svg xmlns="http://www.w3.org/2000/svg" width=(width) height=(height)
+            viewBox=(format!("0 0 {width} {height}"))
+            font-family="ui-monospace, Menlo, Consolas, monospace" font-size="14" fill="#d8dee6"
+        {
             rect width="100%" height="100%" rx="8" fill="#15181c" {}
-            @for row in lines.iter().enumerate().map(row) { (row) }
+            @for (number, line) in lines.iter().enumerate() {
+                text x=(MARGIN) y=(MARGIN + number * LINE_HEIGHT + BASELINE) xml:space="preserve" {
+                    @for part in parts(line) { (part) }
+                }
+            }
         }
     };
-    drawn.into_string()
+    image.into_string()
 }
 
-/// The parts of a line, each in its colour.
+/// Splits a line at its ANSI colour codes, and returns a coloured `tspan` for each part.
 fn parts(line: &str) -> Vec<Markup> {
     let mut parts = Vec::new();
     for (number, part) in line.split("\x1b[").enumerate() {

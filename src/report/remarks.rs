@@ -6,9 +6,11 @@ use std::collections::BTreeSet;
 
 const RUN_APPLICATIONS: &str =
     "add --run-applications to test whether workers take jobs again after an outage";
+/// Stands between a deployment and the overlays that did not run because their Redis is the same.
 pub(super) const SAME: &str = "stands for the same Redis in";
 
-/// A remark with one of these says that what ran is not all that the manifests name.
+/// A remark that contains one of these says that the run differed from the manifests, so a short
+/// report shows it.
 const SUBSTITUTES: [&str; 12] = [
     RUN_APPLICATIONS,
     " and renders none",
@@ -23,6 +25,7 @@ const SUBSTITUTES: [&str; 12] = [
     SAME,
     SECOND_DOCUMENT,
 ];
+/// The maximum number of such remarks in a short report.
 const MOST: usize = 8;
 
 /// Ends the remark on members of a set that have no run of their own. No table shows them, so it is
@@ -31,7 +34,7 @@ pub(crate) const NOT_RESTARTED: &str = "the others are never restarted alone";
 
 /// Stands between a container and the reason why it is not started.
 pub(crate) const NOT_STARTED: &str = ", is not started: ";
-/// So many such containers have a remark of their own.
+/// The number of such containers that keep a remark of their own.
 const MOST_NOT_STARTED: usize = 2;
 
 /// The remark for workers that only `--run-applications` would start.
@@ -42,12 +45,13 @@ pub(crate) fn workers_not_run(names: &BTreeSet<String>) -> Option<String> {
     Some(format!("{first}{others} did not run; {RUN_APPLICATIONS}"))
 }
 
-/// The remarks with a count in place of most containers that are not started.
+/// Replaces most of the remarks on containers that are not started with a count.
 pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {
-    if remarks.iter().filter(|remark| remark.contains(NOT_STARTED)).count() <= MOST_NOT_STARTED + 1
-    {
+    let not_started = remarks.iter().filter(|remark| remark.contains(NOT_STARTED)).count();
+    if not_started <= MOST_NOT_STARTED + 1 {
         return remarks;
     }
+
     let (mut containers, mut others): (Vec<_>, Vec<_>) =
         remarks.into_iter().partition(|remark| remark.contains(NOT_STARTED));
     others.extend(containers.drain(..MOST_NOT_STARTED));
@@ -55,7 +59,7 @@ pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {
     others
 }
 
-/// The remarks that are shown, and a line that counts the others.
+/// Returns the remarks to show, followed by a line that counts the omitted ones.
 pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
     let mut shown: Vec<String> = Vec::new();
     for remark in remarks {
@@ -65,11 +69,12 @@ pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
         }
     }
 
-    let (others, what) =
-        (remarks.len() - shown.len(), if shown.is_empty() { "remark" } else { "more remark" });
-    shown.extend((others > 0).then(|| {
-        format!("{}; -v shows {}", plural(others, what), if others == 1 { "it" } else { "them" })
-    }));
+    let omitted = remarks.len() - shown.len();
+    if omitted > 0 {
+        let noun = if shown.is_empty() { "remark" } else { "more remark" };
+        let them = if omitted == 1 { "it" } else { "them" };
+        shown.push(format!("{}; -v shows {them}", plural(omitted, noun)));
+    }
     shown
 }
 

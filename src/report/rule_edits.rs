@@ -1,30 +1,30 @@
-//! The lines that show a reviewer what a change does to a Rule.
+//! Shows a reviewer how a change edits the Gherkin `Rule`s, each of which states a guarantee.
 
 use crate::verdicts::change::{EditKind, RuleEdit};
 
-/// Of each version. The JSON report has all.
+/// The maximum number of lines shown from each version of a Rule. The JSON report has all of them.
 const MOST_LINES: usize = 8;
 
 /// More added or removed Rules than this share a line.
 const MOST_RULES: usize = 8;
 
-/// The heading and the diff of each edit.
+/// Returns the heading and the diff of each edit.
 pub(super) fn listed(edits: &[RuleEdit]) -> Vec<(String, Vec<String>)> {
-    let mut all = Vec::new();
-    for alike in edits.chunk_by(|one, next| one.system == next.system && one.edit == next.edit) {
-        let RuleEdit { system, edit, .. } = &alike[0];
-        if alike.len() > MOST_RULES && matches!(edit, EditKind::Added | EditKind::Removed) {
+    let mut entries = Vec::new();
+    for group in
+        edits.chunk_by(|left, right| left.system == right.system && left.edit == right.edit)
+    {
+        let RuleEdit { system, edit, .. } = &group[0];
+        if group.len() > MOST_RULES && matches!(edit, EditKind::Added | EditKind::Removed) {
             let verb = if *edit == EditKind::Added { "added" } else { "removed" };
-            let ids: Vec<&str> = alike.iter().map(|rule| rule.id.as_str()).collect();
-            all.push((
-                format!("{system}: {} Rules are {verb}: {}", ids.len(), ids.join(", ")),
-                Vec::new(),
-            ));
+            let ids: Vec<&str> = group.iter().map(|rule| rule.id.as_str()).collect();
+            let summary = format!("{system}: {} Rules are {verb}: {}", ids.len(), ids.join(", "));
+            entries.push((summary, Vec::new()));
         } else {
-            all.extend(alike.iter().map(|rule| (heading(rule), diff(rule))));
+            entries.extend(group.iter().map(|rule| (heading(rule), diff(rule))));
         }
     }
-    all
+    entries
 }
 
 fn heading(RuleEdit { system, id, promise, edit, .. }: &RuleEdit) -> String {
@@ -43,19 +43,18 @@ fn heading(RuleEdit { system, id, promise, edit, .. }: &RuleEdit) -> String {
 
 /// Both versions, without the lines that they share at their beginning and their end.
 fn diff(RuleEdit { before, after, .. }: &RuleEdit) -> Vec<String> {
-    let start = before.iter().zip(after).take_while(|(old, new)| old == new).count();
-    let end = before[start..]
-        .iter()
-        .rev()
-        .zip(after[start..].iter().rev())
-        .take_while(|(old, new)| old == new)
-        .count();
+    let common_prefix = before.iter().zip(after).take_while(|(old, new)| old == new).count();
+    let before = &before[common_prefix..];
+    let after = &after[common_prefix..];
+    let from_the_end = before.iter().rev().zip(after.iter().rev());
+    let common_suffix = from_the_end.take_while(|(old, new)| old == new).count();
+
     let mut lines = Vec::new();
     for (sign, version) in [('-', before), ('+', after)] {
-        let own = &version[start..version.len() - end];
-        lines.extend(own.iter().take(MOST_LINES).map(|line| format!("{sign} {line}")));
-        if own.len() > MOST_LINES {
-            lines.push(format!("{sign} … and {} more", own.len() - MOST_LINES));
+        let changed = &version[..version.len() - common_suffix];
+        lines.extend(changed.iter().take(MOST_LINES).map(|line| format!("{sign} {line}")));
+        if changed.len() > MOST_LINES {
+            lines.push(format!("{sign} … and {} more", changed.len() - MOST_LINES));
         }
     }
     lines

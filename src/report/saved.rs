@@ -55,10 +55,11 @@ impl WholeReport {
         }
 
         let text = fixed::text(fixed, &Style::PLAIN);
+        let [_, (_, ending_after)] = &fixed.results;
         // The verdict is that of a copy, so the page is never green.
         let page = html::comparison(
             "Redis with the proposed fixes",
-            &fixed.results[1].1,
+            ending_after,
             false,
             &fixed.unfixed,
             &text,

@@ -17,7 +17,7 @@ pub(super) struct Shared<'a> {
     pub(super) first: &'a Reported,
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "locations")]
     pub(super) also: Vec<&'a Reported>,
-    /// Of all its findings.
+    /// The indices of all its findings in the list that was grouped.
     #[serde(skip)]
     pub(super) indices: Vec<usize>,
 }
@@ -30,29 +30,36 @@ struct Location<'a> {
     place: &'a Option<Place>,
 }
 
-fn locations<S: serde::Serializer>(all: &[&Reported], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(all.iter().map(|one| Location {
-        system: &one.system,
-        subject: &one.finding.subject,
-        place: &one.finding.place,
+/// Serializes only the system, subject and location of each finding.
+fn locations<S: serde::Serializer>(
+    findings: &[&Reported],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(findings.iter().map(|reported| Location {
+        system: &reported.system,
+        subject: &reported.finding.subject,
+        place: &reported.finding.place,
     }))
 }
 
 /// The faults in the order of their first findings. Findings are one fault if only their subjects,
 /// locations and assumptions differ.
 pub(super) fn group(findings: &[Reported]) -> Vec<Shared<'_>> {
-    let (mut groups, mut known) = (Vec::<Shared<'_>>::new(), HashMap::new());
+    let mut groups: Vec<Shared<'_>> = Vec::new();
+    let mut positions = HashMap::new();
     for (index, reported) in findings.iter().enumerate() {
         let finding = &reported.finding;
         let fix = finding.fix.as_ref().map(|fix| {
             (without_subject(reported, &fix.text), fix.safe_for_existing_data, &fix.values)
         });
-        let alone = finding.place.is_none().then_some(index);
+        // A finding without a location is never grouped, so its key is made unique.
+        let unique = if finding.place.is_none() { Some(index) } else { None };
         // One variant may write down what is only assumed of another.
         let fault = finding.text.split(ASSUMES).next().unwrap_or_default();
         let key =
-            (finding.label(), without_subject(reported, fault), fix, &finding.accepted, alone);
-        let position = *known.entry(key).or_insert(groups.len());
+            (finding.label(), without_subject(reported, fault), fix, &finding.accepted, unique);
+
+        let position = *positions.entry(key).or_insert(groups.len());
         if let Some(group) = groups.get_mut(position) {
             group.also.push(reported);
             group.indices.push(index);
@@ -63,7 +70,7 @@ pub(super) fn group(findings: &[Reported]) -> Vec<Shared<'_>> {
     groups
 }
 
-/// The numbers in a report that has only these findings.
+/// Numbers the faults from 1, for a report that has only these findings.
 pub(super) fn numbers(findings: &[Reported]) -> Numbers {
     let mut numbers = Numbers::new();
     for (position, fault) in group(findings).into_iter().enumerate() {
@@ -72,26 +79,26 @@ pub(super) fn numbers(findings: &[Reported]) -> Numbers {
     numbers
 }
 
-/// The title, behind the number if the report shows the finding under one.
+/// Returns the finding's title, prefixed with its number if it has one.
 pub(super) fn headline(reported: &Reported, number: Option<&usize>) -> String {
     let title = reported.finding.title();
-    number.map(|number| format!("[{number}] ")).unwrap_or_default() + &title
+    match number {
+        Some(number) => format!("[{number}] {title}"),
+        None => title,
+    }
 }
 
-/// A text names its subject as `Service shop/redis`, as `Service redis`, or as a key of the config
-/// file, and its file in a command.
+/// Removes the finding's subject from a text. A text names its subject as `Service shop/redis`, as
+/// `Service redis`, or as a key of the config file, and names its file in a command.
 fn without_subject(reported: &Reported, text: &str) -> String {
     let subject = reported.subject();
-    let (kind, name) = (
-        subject.split(' ').next().unwrap_or_default(),
-        subject.rsplit([' ', '/']).next().unwrap_or_default(),
-    );
-    let file = reported
-        .finding
-        .place
-        .as_ref()
-        .map(|place| place.file.display().to_string())
-        .unwrap_or_default();
+    let kind = subject.split(' ').next().unwrap_or_default();
+    let name = subject.rsplit([' ', '/']).next().unwrap_or_default();
+    let file = match &reported.finding.place {
+        Some(place) => place.file.display().to_string(),
+        None => String::new(),
+    };
+
     let forms =
         [subject.clone(), format!("{kind} {name}"), format!("{{{name}:"), format!("verify {file}")];
     forms.iter().fold(text.to_owned(), |text, form| text.replace(form, ""))
@@ -106,28 +113,37 @@ impl Shared<'_> {
         self.all().map(|reported| &reported.system)
     }
 
-    /// Each further location, by what distinguishes it from the first.
+    /// Describes each further location that differs from the first.
     pub(super) fn other_locations(&self) -> Vec<String> {
-        let describe = |other: &&Reported| {
-            let subject = Some(other.subject()).filter(|subject| *subject != self.first.subject());
-            let place = other
-                .finding
-                .place
-                .clone()
-                .filter(|_| other.finding.place != self.first.finding.place);
-            let place = place.map(|place| Place { column: 0, ..place }.to_string());
-            let is_named = place
-                .iter()
-                .chain(&subject)
-                .any(|text| text.contains(other.system.trim_start_matches("./")));
-            let system = (other.system != self.first.system && !is_named)
-                .then(|| format!("in {}", other.system));
-            [subject, place.map(|place| format!("at {place}")), system]
-                .into_iter()
-                .flatten()
-                .collect::<Vec<_>>()
-                .join(" ")
-        };
-        self.also.iter().map(describe).filter(|location| !location.is_empty()).collect()
+        self.also
+            .iter()
+            .map(|other| self.describe_difference(other))
+            .filter(|location| !location.is_empty())
+            .collect()
+    }
+
+    /// Names the subject, location and system of `other`, as far as they differ from those of the
+    /// first finding.
+    fn describe_difference(&self, other: &Reported) -> String {
+        let system = other.system.trim_start_matches("./");
+        let mut names_system = false;
+        let mut parts = Vec::new();
+
+        let subject = other.subject();
+        if subject != self.first.subject() {
+            names_system |= subject.contains(system);
+            parts.push(subject);
+        }
+        if other.finding.place != self.first.finding.place
+            && let Some(place) = &other.finding.place
+        {
+            let place = Place { column: 0, ..place.clone() }.to_string();
+            names_system |= place.contains(system);
+            parts.push(format!("at {place}"));
+        }
+        if other.system != self.first.system && !names_system {
+            parts.push(format!("in {}", other.system));
+        }
+        parts.join(" ")
     }
 }

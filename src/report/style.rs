@@ -1,9 +1,13 @@
-//! Colour, width and words of what people read; it knows no verdict.
+//! Formats text for terminals: colours, line wrapping, and the escaping of untrusted text. This
+//! module does not depend on verdicts.
 
 use clap::ValueEnum;
 use console::{Alignment, measure_text_width, pad_str, truncate_str};
 use std::{env, io::IsTerminal};
 use terminal_size::{Width, terminal_size_of};
+
+/// A terminal that is narrower than this is treated as having no known width.
+const MIN_WIDTH: usize = 40;
 
 /// When to use colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -17,24 +21,29 @@ pub enum ColorWhen {
     Never,
 }
 
-/// How a stream is written to.
+/// The capabilities of an output stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Style {
-    /// Colour may be used.
+    /// Whether colour may be used.
     pub color: bool,
-    /// Lines may be drawn over: it is a terminal that is not dumb.
+    /// Whether lines may be redrawn in place, as on a terminal that is not dumb.
     pub live: bool,
     /// The columns that lines must fit; `None` where nothing limits them.
     pub width: Option<usize>,
 }
 
-/// What a text is, for its colour.
+/// The role of a text, which decides its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Paint {
+    /// Green.
     Good,
+    /// Bold red.
     Bad,
+    /// Yellow.
     Odd,
+    /// Dim.
     Quiet,
+    /// Bold.
     Strong,
 }
 
@@ -42,19 +51,18 @@ impl Style {
     /// No colour and no limit, as for files and pipes.
     pub const PLAIN: Self = Self { color: false, live: false, width: None };
 
-    /// What suits a stream.
+    /// Detects the style of a stream. `COLUMNS` overrides the terminal's width.
     #[must_use]
     pub fn of(stream: &(impl IsTerminal + std::os::fd::AsFd), when: ColorWhen) -> Self {
         let terminal = stream.is_terminal();
-        let of_terminal = terminal
-            .then(|| terminal_size_of(stream))
-            .flatten()
-            .map(|(Width(width), _)| usize::from(width));
-        let width =
-            env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok()).or(of_terminal);
-        let set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
+        let size = if terminal { terminal_size_of(stream) } else { None };
+        let terminal_width = size.map(|(Width(width), _)| usize::from(width));
+        let columns = env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
+        let width = columns.or(terminal_width);
+
+        let no_color = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let dumb = env::var_os("TERM").is_some_and(|term| term == "dumb");
-        Self::choose(when, terminal, set("NO_COLOR"), dumb, width)
+        Self::choose(when, terminal, no_color, dumb, width)
     }
 
     fn choose(
@@ -69,7 +77,7 @@ impl Style {
             ColorWhen::Never => false,
             ColorWhen::Auto => terminal && !no_color && !dumb,
         };
-        Self { color, live: terminal && !dumb, width: width.filter(|width| *width >= 40) }
+        Self { color, live: terminal && !dumb, width: width.filter(|width| *width >= MIN_WIDTH) }
     }
 
     pub(crate) fn paint(&self, paint: Paint, text: impl AsRef<str>) -> String {
@@ -98,25 +106,30 @@ impl Style {
                 out.push('\n');
                 used = 0;
             }
-            let (mut has_word, mut blanks) = (false, 0);
+
+            let mut has_word = false;
+            let mut pending_blanks = 0;
             for word in unbreakable(line, width.saturating_sub(indent)) {
                 if word.is_empty() {
-                    blanks += 1;
+                    pending_blanks += 1;
                     continue;
                 }
-                if has_word && used + blanks + Self::columns(word) > width {
+                if has_word && used + pending_blanks + Self::columns(word) > width {
                     out.push('\n');
-                    (used, blanks) = (0, indent);
+                    used = 0;
+                    pending_blanks = indent;
                 }
-                out.extend(std::iter::repeat_n(" ", blanks).chain([word]));
-                used += blanks + Self::columns(word);
-                (has_word, blanks) = (true, 1);
+                out.push_str(&" ".repeat(pending_blanks));
+                out.push_str(word);
+                used += pending_blanks + Self::columns(word);
+                has_word = true;
+                pending_blanks = 1;
             }
         }
         out
     }
 
-    /// `start` and the text behind it, with all further lines of the text below its first.
+    /// Returns `start` followed by the wrapped text, whose further lines align with its first.
     pub(super) fn hanging(&self, start: &str, text: &str) -> String {
         let indent = Self::columns(start);
         let aligned = text.trim_end().replace('\n', &format!("\n{:indent$}", ""));
@@ -130,7 +143,10 @@ impl Style {
         let mut lines = Vec::new();
         for line in self.hanging(&indent, text).lines() {
             let words = line.strip_prefix(&indent).unwrap_or(line);
-            let words = paint.map_or_else(|| words.to_owned(), |paint| self.paint(paint, words));
+            let words = match paint {
+                Some(paint) => self.paint(paint, words),
+                None => words.to_owned(),
+            };
             lines.push(format!("{}{words}", if lines.is_empty() { start } else { &indent }));
         }
         lines
@@ -149,26 +165,32 @@ impl Style {
         format!("{}…", truncate_str(text, room.saturating_sub(1), "").trim_end())
     }
 
-    /// The same, filled up with blanks to exactly `room` columns; wide characters take two.
+    /// Cuts or pads a text to exactly `room` columns. Wide characters take two.
     pub(super) fn fit(text: &str, room: usize) -> String {
         pad_str(&Self::cut(text, room), room, Alignment::Left, None).into_owned()
     }
 }
 
-/// A duration as a person says it: `0.41 s`, `14.2 s`, `2 min 05 s`.
+/// Formats a duration: `0.41 s`, `14.2 s`, `2 min 05 s`.
 pub(super) fn seconds(time: std::time::Duration) -> String {
     let seconds = time.as_secs_f64();
-    match seconds {
-        under if under < 9.995 => format!("{under:.2} s"),
-        under if under < 99.95 => format!("{under:.1} s"),
-        _ => format!("{} min {:02} s", time.as_secs() / 60, time.as_secs() % 60),
+    // The limits are where rounding would add a digit.
+    if seconds < 9.995 {
+        format!("{seconds:.2} s")
+    } else if seconds < 99.95 {
+        format!("{seconds:.1} s")
+    } else {
+        format!("{} min {:02} s", time.as_secs() / 60, time.as_secs() % 60)
     }
 }
 
-/// A sentence begins with a large letter.
+/// Converts the first letter to upper case.
 pub(crate) fn first_large(text: &str) -> String {
     let mut letters = text.chars();
-    letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
+    match letters.next() {
+        Some(first) => first.to_uppercase().chain(letters).collect(),
+        None => String::new(),
+    }
 }
 
 /// `1 scenario`, `2 scenarios`.
@@ -179,49 +201,57 @@ pub(crate) fn plural(number: usize, word: &str) -> String {
 /// Breaks a text that starts at column `indent` between words, so that it fits `width` columns.
 /// Control characters are removed.
 pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
-    Style { width: Some(width), ..Style::PLAIN }
-        .hanging(&" ".repeat(indent), &harmless(text))
-        .split_off(indent)
+    let style = Style { width: Some(width), ..Style::PLAIN };
+    let mut indented = style.hanging(&" ".repeat(indent), &harmless(text));
+    // The caller fills the first line up to `indent`.
+    indented.split_off(indent)
 }
 
-/// The parts of a line between its blanks. Code in backticks is one part if it fits `room` columns,
-/// so that it can be copied.
+/// Splits a line at its blanks. Code in backticks stays one part if it fits `room` columns, so that
+/// it can be copied.
 fn unbreakable(line: &str, room: usize) -> Vec<&str> {
     let mut parts = Vec::new();
-    let (mut start, mut is_code) = (0, false);
-    for (at, letter) in line.char_indices().chain([(line.len(), ' ')]) {
-        is_code ^= letter == '`';
-        if letter != ' ' || is_code && at < line.len() {
+    let mut start = 0;
+    let mut in_code = false;
+    // An added blank ends the last part.
+    for (position, letter) in line.char_indices().chain([(line.len(), ' ')]) {
+        if letter == '`' {
+            in_code = !in_code;
+        }
+        let ends_part = position == line.len() || (letter == ' ' && !in_code);
+        if !ends_part {
             continue;
         }
-        let part = &line[start..at];
+
+        let part = &line[start..position];
         if Style::columns(part) > room {
             parts.extend(part.split(' '));
         } else {
             parts.push(part);
         }
-        start = at + 1;
+        start = position + 1;
     }
     parts
 }
 
-/// Takes control characters out, so that what a program under test wrote cannot move the reader's
-/// cursor.
+/// Removes control characters other than newlines and tabs, so that the output of a program under
+/// test cannot move the user's cursor.
 pub(super) fn harmless(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control() || matches!(letter, '\n' | '\t')).collect()
 }
 
-/// Breaks up what a GitHub runner would obey in a log: `::command` at the start of a line, and
-/// `##[command]` anywhere.
+/// Inserts an invisible character into the commands that a GitHub runner would execute from a log:
+/// `::command` at the start of a line, and `##[command]` anywhere.
 pub(crate) fn inert(text: &str) -> String {
-    let line = |line: &str| {
+    let mut escaped = String::new();
+    for line in text.split_inclusive(['\n', '\r']) {
         if line.trim_start().starts_with("::") {
-            line.replacen("::", ":\u{2060}:", 1)
+            escaped.push_str(&line.replacen("::", ":\u{2060}:", 1));
         } else {
-            line.to_owned()
+            escaped.push_str(line);
         }
-    };
-    text.split_inclusive(['\n', '\r']).map(line).collect::<String>().replace("##[", "##\u{2060}[")
+    }
+    escaped.replace("##[", "##\u{2060}[")
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The table of what each Redis survives. Its rows refer to numbered findings.
+//! Renders the table that shows, for each Redis, whether its writes survived each event, such as a
+//! deleted pod or a lost node. The rows refer to numbered findings.
 
 use super::{
     Run, Style,
@@ -15,10 +16,10 @@ use crate::{
 };
 use std::{collections::BTreeSet, fmt::Write as _, time::Duration};
 
-/// Columns of the table.
-const WIDTH: usize = 80;
+/// The width of the table if the terminal's is unknown.
+const DEFAULT_WIDTH: usize = 80;
 /// A longer event name gets its own line.
-const EVENT: usize = 28;
+const MAX_EVENT_WIDTH: usize = 28;
 
 /// Whether the table and the findings say everything about a guarantee. A broken test needs its
 /// evidence too.
@@ -27,12 +28,13 @@ pub(super) fn has_event_table(guarantee: &Guarantee<'_>) -> bool {
         && guarantee.standing != Standing::Broken
 }
 
-/// What the table calls a Redis.
+/// Returns the name of a Redis as the table shows it.
 pub(super) fn name(redis: &Survivals<'_>) -> String {
-    in_its_words(redis, if redis.redis.is_empty() { "Redis" } else { redis.redis })
+    in_native_terms(redis, if redis.redis.is_empty() { "Redis" } else { redis.redis })
 }
 
-fn in_its_words(redis: &Survivals<'_>, text: &str) -> String {
+/// Translates `text` into the terms of Docker Compose, if this Redis comes from a Compose file.
+fn in_native_terms(redis: &Survivals<'_>, text: &str) -> String {
     let details =
         redis.results.values().map(|result| &result.details).find(|details| details.of_compose);
     let Some(details) = details else { return text.to_owned() };
@@ -42,13 +44,13 @@ fn in_its_words(redis: &Survivals<'_>, text: &str) -> String {
 
 /// Where a Redis is defined. Its deployment may be named after another file.
 fn origin(redis: &Survivals<'_>) -> String {
-    let file = redis.results.values().find_map(|result| result.details.defined_in.as_deref());
-    file.map_or_else(
-        || redis.system.to_owned(),
-        |file| format!("{file}, deployed with {}", redis.system),
-    )
+    match redis.results.values().find_map(|result| result.details.defined_in.as_deref()) {
+        Some(file) => format!("{file}, deployed with {}", redis.system),
+        None => redis.system.to_owned(),
+    }
 }
 
+/// Translates Kubernetes terms into those of Docker Compose, if `of_compose` is set.
 pub(super) fn worded(of_compose: bool, text: &str) -> String {
     if of_compose { in_compose_words(text) } else { text.to_owned() }
 }
@@ -66,47 +68,60 @@ pub(super) struct Row {
     pub details: Vec<String>,
 }
 
-/// The rows of one Redis. If no event got as far as a write, and all for one reason, they share a
-/// row.
+/// Returns the rows of one Redis. If no event got as far as a write, and all for the same reason,
+/// they share a row.
 pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
-    let row = |(event, result): (&Event, &Outcome<'_>)| {
-        let is_quoted = |reason: &str| {
-            result.findings.iter().any(|&index| findings[index].finding.text.contains(reason))
-        };
-        let reason = result.reason.filter(|reason| !is_quoted(reason)).map(str::to_owned);
-        let name = in_its_words(redis, &event.words());
-        Row {
-            event: result.compose.filter(|commands| *commands != name).map_or_else(
-                || name.clone(),
-                |commands| format!("{} ({name})", harmless(commands)),
-            ),
-            paint: paint(result.worst, result.standing),
-            words: in_its_words(redis, &words(result.worst, result.standing)),
-            down: result.down_ms.map(down),
-            findings: result.explained_by(findings),
-            details: reason
-                .into_iter()
-                .chain(details(&Survival {
-                    details: result.details.clone(),
-                    ..result.worst.clone()
-                }))
-                .map(|line| in_its_words(redis, &line))
-                .collect(),
-        }
-    };
-    let mut rows: Vec<Row> = redis.results.iter().map(row).collect();
-    let unstarted = redis.results.values().all(|result| {
+    let mut rows: Vec<Row> = redis
+        .results
+        .iter()
+        .map(|(event, result)| event_row(redis, *event, result, findings))
+        .collect();
+
+    let never_wrote = redis.results.values().all(|result| {
         matches!(result.fate, Fate::NeverStarts | Fate::NotTried) && result.acknowledged == 0
     });
-    let is_like_first = |row: &Row| {
-        (&row.words, &row.findings, &row.details)
-            == (&rows[0].words, &rows[0].findings, &rows[0].details)
-    };
-    if unstarted && rows.len() > 1 && rows.iter().all(is_like_first) {
+    if never_wrote && rows.len() > 1 && rows.iter().all(|row| has_same_result(row, &rows[0])) {
         rows.truncate(1);
         rows[0].event = "every event".into();
     }
     rows
+}
+
+fn has_same_result(row: &Row, other: &Row) -> bool {
+    row.words == other.words && row.findings == other.findings && row.details == other.details
+}
+
+fn event_row(
+    redis: &Survivals<'_>,
+    event: Event,
+    result: &Outcome<'_>,
+    findings: &[Reported],
+) -> Row {
+    let name = in_native_terms(redis, &event.words());
+    let label = match result.compose {
+        Some(commands) if commands != name => format!("{} ({name})", harmless(commands)),
+        _ => name,
+    };
+
+    let mut lines = Vec::new();
+    if let Some(reason) = result.reason {
+        let is_in_a_finding =
+            result.findings.iter().any(|&index| findings[index].finding.text.contains(reason));
+        if !is_in_a_finding {
+            lines.push(reason.to_owned());
+        }
+    }
+    let survival = Survival { details: result.details.clone(), ..result.worst.clone() };
+    lines.extend(details(&survival));
+
+    Row {
+        event: label,
+        paint: paint(result.worst, result.standing),
+        words: in_native_terms(redis, &words(result.worst, result.standing)),
+        down: result.down_ms.map(down),
+        findings: result.explained_by(findings),
+        details: lines.iter().map(|line| in_native_terms(redis, line)).collect(),
+    }
 }
 
 fn down(milliseconds: u64) -> String {
@@ -114,7 +129,8 @@ fn down(milliseconds: u64) -> String {
 }
 
 fn words(survival: &Survival, standing: Standing) -> String {
-    let (lost, all) = (survival.lost, survival.acknowledged);
+    let lost = survival.lost;
+    let all = survival.acknowledged;
     let keeps = if survival.lost_in_flight().is_some() {
         format!("keeps {all} earlier writes")
     } else {
@@ -124,7 +140,7 @@ fn words(survival: &Survival, standing: Standing) -> String {
         _ if standing == Standing::Broken => return "no verdict".into(),
         Fate::NeverStarts if all > 0 => return "NEVER STARTS again".into(),
         Fate::NeverStarts => return "NEVER STARTS".into(),
-        Fate::NotTried if survival.details.only_workers => return of_workers(survival).into(),
+        Fate::NotTried if survival.details.only_workers => return workers_result(survival).into(),
         Fate::NotTried if standing == Standing::Violated => return "FAILS before the event".into(),
         Fate::NotTried => return "not tested".into(),
         Fate::Keeps if survival.doubt().is_some() => format!("{keeps} in this run"),
@@ -143,7 +159,7 @@ fn words(survival: &Survival, standing: Standing) -> String {
     }
 }
 
-fn of_workers(survival: &Survival) -> &'static str {
+fn workers_result(survival: &Survival) -> &'static str {
     match survival.details.workers.iter().filter_map(|result| result.listens.verdict()).min() {
         Some(true) => "the tested workers listen again",
         Some(false) => "a worker is STUCK",
@@ -151,71 +167,80 @@ fn of_workers(survival: &Survival) -> &'static str {
     }
 }
 
-/// What else was measured, one line each.
+/// Returns the lines below a row: one for each further measurement.
 pub(super) fn details(survival: &Survival) -> Vec<String> {
-    // Where earlier writes are lost, the row already shows the larger loss.
-    let in_flight =
-        survival.lost_in_flight().filter(|_| !survival.loses_earlier_writes()).map(|writes| {
-            let time = if writes.lost_ms < 1000 {
-                format!("{} ms", writes.lost_ms)
-            } else {
-                seconds(Duration::from_millis(writes.lost_ms))
-            };
-            let lost = plural(writes.lost, "write");
-            match &writes.allowed_by {
-                Some(setting) => format!("loses the last {lost} ({time}), as {setting} allows"),
-                None => format!("LOSES the last {lost} ({time}), more than its settings allow"),
-            }
-        });
-    let others = survival.pods.iter().filter(|(_, fate)| **fate != survival.fate);
-    let others = others
-        .map(|(pod, fate)| format!("{pod} {}", of_one_pod(*fate)))
-        .reduce(|all, pod| format!("{all}, {pod}"));
-    let stalled =
-        survival.details.stalled.iter().map(|stall| format!("times are unreliable: {stall}"));
-    let restarted =
-        survival.details.restarted.iter().map(|workload| {
-            format!("the change does not restart {workload}; the test restarted it")
-        });
-    let rollback =
-        survival.details.rollback.iter().map(|rollback| match (&rollback.failure, rollback.lost) {
-            (Some(failure), _) => format!("rollback: FAILS: {failure}"),
-            (None, 0) => format!("rollback: all {} writes are kept", survival.acknowledged),
-            (None, lost) => {
-                format!("rollback: {lost} of {} writes are LOST", survival.acknowledged)
-            }
-        });
-    let workers = survival.details.workers.iter().map(ToString::to_string);
-    let forced = "the test force-deleted the pod: a StatefulSet gets no new one until the pod or \
-                  its node is removed";
-    let forced = survival.needed_forced_deletion().then(|| forced.to_owned());
-    let left_out =
-        survival.details.faults_left_out.iter().map(|faults| format!("not tested: {faults}"));
-    let failovers = survival
-        .details
-        .failovers
-        .iter()
-        .map(|one| failover(one, survival.stays_down()))
-        .chain(left_out);
-    let capacity = survival
-        .details
-        .capacity
-        .iter()
-        .flat_map(|capacity| super::capacity::lines(survival.event, capacity));
-    restarted
-        .chain(forced)
-        .chain(in_flight)
-        .chain(survival.doubt().map(|doubt| format!("not proven: {doubt}")))
-        .chain(capacity)
-        .chain(failovers)
-        .chain(rollback)
-        .chain(others)
-        .chain(workers)
-        .chain(stalled)
-        .collect()
+    let details = &survival.details;
+    let mut lines = Vec::new();
+
+    for workload in &details.restarted {
+        lines.push(format!("the change does not restart {workload}; the test restarted it"));
+    }
+    if survival.needed_forced_deletion() {
+        let note = "the test force-deleted the pod: a StatefulSet gets no new one until the pod or \
+                    its node is removed";
+        lines.push(note.to_owned());
+    }
+    lines.extend(in_flight_loss_line(survival));
+    if let Some(doubt) = survival.doubt() {
+        lines.push(format!("not proven: {doubt}"));
+    }
+    if let Some(capacity) = &details.capacity {
+        lines.extend(super::capacity::lines(survival.event, capacity));
+    }
+
+    for failover in &details.failovers {
+        lines.push(failover_line(failover, survival.stays_down()));
+    }
+    lines.extend(details.faults_left_out.iter().map(|faults| format!("not tested: {faults}")));
+    lines.extend(rollback_line(survival));
+    lines.extend(differing_pods_line(survival));
+    lines.extend(details.workers.iter().map(ToString::to_string));
+    if let Some(stall) = &details.stalled {
+        lines.push(format!("times are unreliable: {stall}"));
+    }
+    lines
 }
 
-fn of_one_pod(fate: Fate) -> &'static str {
+/// Describes the loss of the last writes before the fault, if there was one.
+fn in_flight_loss_line(survival: &Survival) -> Option<String> {
+    let writes = survival.lost_in_flight()?;
+    // If earlier writes are lost too, the row already shows the larger loss.
+    if survival.loses_earlier_writes() {
+        return None;
+    }
+
+    let time = if writes.lost_ms < 1000 {
+        format!("{} ms", writes.lost_ms)
+    } else {
+        seconds(Duration::from_millis(writes.lost_ms))
+    };
+    let lost = plural(writes.lost, "write");
+    Some(match &writes.allowed_by {
+        Some(setting) => format!("loses the last {lost} ({time}), as {setting} allows"),
+        None => format!("LOSES the last {lost} ({time}), more than its settings allow"),
+    })
+}
+
+fn rollback_line(survival: &Survival) -> Option<String> {
+    let rollback = survival.details.rollback.as_ref()?;
+    Some(match (&rollback.failure, rollback.lost) {
+        (Some(failure), _) => format!("rollback: FAILS: {failure}"),
+        (None, 0) => format!("rollback: all {} writes are kept", survival.acknowledged),
+        (None, lost) => format!("rollback: {lost} of {} writes are LOST", survival.acknowledged),
+    })
+}
+
+/// Lists the pods whose result differs from the row's, if there are any.
+fn differing_pods_line(survival: &Survival) -> Option<String> {
+    survival
+        .pods
+        .iter()
+        .filter(|(_, fate)| **fate != survival.fate)
+        .map(|(pod, fate)| format!("{pod} {}", pod_result(*fate)))
+        .reduce(|all, pod| format!("{all}, {pod}"))
+}
+
+fn pod_result(fate: Fate) -> &'static str {
     match fate {
         Fate::Keeps => "keeps its writes",
         Fate::Waits => "waits, then keeps its writes",
@@ -225,7 +250,7 @@ fn of_one_pod(fate: Fate) -> &'static str {
     }
 }
 
-fn failover(failover: &Failover, stays_down: bool) -> String {
+fn failover_line(failover: &Failover, stays_down: bool) -> String {
     let Failover { fault, old_master, new_master, .. } = failover;
     let rejoined = match (failover.rejoined, stays_down) {
         (true, _) => "rejoined",
@@ -233,28 +258,37 @@ fn failover(failover: &Failover, stays_down: bool) -> String {
         (false, false) => "came back later",
         (false, true) => "DID NOT REJOIN",
     };
-    let parts = [
-        Some(format!("{} took over", new_master.as_deref().unwrap_or("no replica"))),
-        Some(failover.down_ms.map_or_else(|| "clients stayed down".into(), down)),
-        Some(format!("{} lost", plural(failover.lost, "write"))),
-        Some(
-            if failover.two_masters { "TWO MASTERS were writable" } else { "never two masters" }
-                .into(),
-        ),
-        new_master.as_ref().map(|_| format!("{old_master} {rejoined}")),
+
+    let successor = new_master.as_deref().unwrap_or("no replica");
+    let downtime = match failover.down_ms {
+        Some(milliseconds) => down(milliseconds),
+        None => "clients stayed down".to_owned(),
+    };
+    let masters =
+        if failover.two_masters { "TWO MASTERS were writable" } else { "never two masters" };
+
+    let mut parts = vec![
+        format!("{successor} took over"),
+        downtime,
+        format!("{} lost", plural(failover.lost, "write")),
+        masters.to_owned(),
     ];
-    format!("{fault}: {}", parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+    if new_master.is_some() {
+        parts.push(format!("{old_master} {rejoined}"));
+    }
+    format!("{fault}: {}", parts.join(", "))
 }
 
-/// What one event did, while the run goes on.
+/// Returns the progress line for an event that has just finished.
 pub(super) fn so_far(survival: &Survival, standing: Standing, style: &Style) -> String {
     let reason = survival
         .reason
         .as_ref()
         .map(|reason| format!(": {}", harmless(reason)))
         .unwrap_or_default();
-    let [event, words] = [survival.event.words(), words(survival, standing) + &reason]
-        .map(|text| worded(survival.details.of_compose, &text));
+    let is_compose = survival.details.of_compose;
+    let event = worded(is_compose, &survival.event.words());
+    let words = worded(is_compose, &(words(survival, standing) + &reason));
     format!("{event}  {}", style.paint(paint(survival, standing), words))
 }
 
@@ -275,12 +309,13 @@ pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
 pub(super) fn clients(redis: &Survivals<'_>) -> Vec<String> {
     let ways: BTreeSet<&str> =
         redis.results.values().filter_map(|result| result.details.clients.as_deref()).collect();
-    let own = (!ways.is_empty())
-        .then(|| format!("Clients connected through {}.", Vec::from_iter(ways).join(" or ")));
-    own.into_iter()
-        .chain(super::applications::lines(redis))
-        .map(|line| in_its_words(redis, &harmless(&line)))
-        .collect()
+
+    let mut lines = Vec::new();
+    if !ways.is_empty() {
+        lines.push(format!("Clients connected through {}.", Vec::from_iter(ways).join(" or ")));
+    }
+    lines.extend(super::applications::lines(redis));
+    lines.iter().map(|line| in_native_terms(redis, &harmless(line))).collect()
 }
 
 /// Names the events that a default run leaves out.
@@ -289,121 +324,162 @@ pub(super) fn not_run(run: &Run) -> Option<String> {
     (!names.is_empty()).then(|| format!("Not run: {}. Add --event all.", names.join(", ")))
 }
 
-/// One line for all that happened to a Redis.
+/// The events of one Redis that ended the same way.
+struct OutcomeGroup {
+    outcome: &'static str,
+    paint: Paint,
+    events: Vec<String>,
+}
+
+fn group_by_outcome(redis: &Survivals<'_>) -> Vec<OutcomeGroup> {
+    let mut groups: Vec<OutcomeGroup> = Vec::new();
+    for (event, result) in &redis.results {
+        let (_rank, outcome) = ranked_outcome(result);
+        let paint = paint(result.worst, result.standing);
+        match groups.iter_mut().find(|group| group.outcome == outcome) {
+            Some(group) => group.events.push(event.words()),
+            None => groups.push(OutcomeGroup { outcome, paint, events: vec![event.words()] }),
+        }
+    }
+    groups
+}
+
+/// Sums up all events of a Redis in one line.
 fn summary(
     redis: &Survivals<'_>,
     findings: &[Reported],
     numbers: &Numbers,
     style: &Style,
 ) -> String {
-    let mut groups: Vec<(String, Paint, Vec<String>)> = Vec::new();
-    for (event, result) in &redis.results {
-        let (words, paint) = (outcome(result).1, paint(result.worst, result.standing));
-        match groups.iter_mut().find(|(known, ..)| known == words) {
-            Some((.., events)) => events.push(event.words()),
-            None => groups.push((words.to_owned(), paint, vec![event.words()])),
-        }
+    let groups = group_by_outcome(redis);
+    let mut parts = Vec::new();
+    for group in &groups {
+        let count_is_enough = group.paint == Paint::Good || groups.len() == 1;
+        let events = if count_is_enough && group.events.len() > 1 {
+            plural(group.events.len(), "event")
+        } else {
+            in_native_terms(redis, &group.events.join(", "))
+        };
+        let words = match group.outcome {
+            "kept" => "keeps all writes",
+            "lost" => "LOSES writes",
+            other => other,
+        };
+        parts.push(style.paint(group.paint, format!("{words} at {events}")));
     }
-    let describe = |(words, paint, events): &(String, Paint, Vec<String>)| {
-        let is_counted = events.len() > 1 && (*paint == Paint::Good || groups.len() == 1);
-        let events = if is_counted {
-            plural(events.len(), "event")
-        } else {
-            in_its_words(redis, &events.join(", "))
-        };
-        let words = if words == "kept" {
-            "keeps all writes"
-        } else if words == "lost" {
-            "LOSES writes"
-        } else {
-            words
-        };
-        style.paint(*paint, format!("{words} at {events}"))
-    };
+
     let indices: Vec<usize> =
         redis.results.values().flat_map(|result| result.explained_by(findings)).collect();
-    let line = format!(
-        "{} {}",
-        groups.iter().map(describe).collect::<Vec<_>>().join("; "),
-        references_to(&indices, numbers)
-    );
+    let line = format!("{} {}", parts.join("; "), references_to(&indices, numbers));
+
     let workers = redis.results.values().flat_map(|result| &result.details.workers);
-    let worst = workers
-        .filter(|result| result.listens.verdict().is_some())
-        .max_by_key(|result| &result.listens);
-    let worst = worst
-        .map(|result| format!("; {}", in_its_words(redis, &harmless(&result.to_string()))))
-        .unwrap_or_default();
-    format!("{} {}{worst}", harmless(&name(redis)), line.trim_end())
+    let worst_worker = workers
+        .filter(|worker| worker.listens.verdict().is_some())
+        .max_by_key(|worker| &worker.listens);
+    let worker_note = match worst_worker {
+        Some(worker) => format!("; {}", in_native_terms(redis, &harmless(&worker.to_string()))),
+        None => String::new(),
+    };
+    format!("{} {}{worker_note}", harmless(&name(redis)), line.trim_end())
 }
 
-/// The table of each Redis; empty where no survival was tried. Several deployments get one line
-/// each, unless `verbose`.
+/// Renders the table of each Redis. Several deployments get one line each, unless `verbose` is
+/// set. The text is empty if no event was tested.
 pub(super) fn text(run: &Run, numbers: &Numbers, style: &Style, verbose: bool) -> String {
-    let (findings, room, all) =
-        (run.verdict.findings(), style.width.unwrap_or(WIDTH), run.verdict.survivals());
-    let is_short = !verbose && all.iter().any(|redis| redis.system != all[0].system);
-    let mut out = String::from(if is_short { "\n" } else { "" });
-    let systems: BTreeSet<&str> =
-        all.iter().filter(|_| is_short).map(|redis| redis.system).collect();
-    for system in systems {
-        let lines: Vec<String> = all
-            .iter()
-            .filter(|redis| redis.system == system)
-            .map(|redis| summary(redis, &findings, numbers, style))
-            .collect();
-        let _ = writeln!(
-            out,
-            "{}: {}",
-            style.paint(Paint::Strong, harmless(system)),
-            lines.join(" · ")
-        );
-    }
-    for redis in all.into_iter().filter(|_| !is_short) {
-        let _ = writeln!(
-            out,
-            "\n{} in {}",
-            style.paint(Paint::Strong, harmless(&name(&redis))),
-            harmless(&origin(&redis))
-        );
-        let rows = rows(&redis, &findings);
-        let width = rows
-            .iter()
-            .map(|row| row.event.len())
-            .filter(|width| *width <= EVENT)
-            .max()
-            .unwrap_or(EVENT);
-        let next_line = format!("\n{:1$}", "", width + 4);
-        for row in rows {
-            let aside = row.down.iter().map(|down| format!("· {down} ")).collect::<String>()
-                + &references_to(&row.findings, numbers);
-            let aside = aside.trim_end();
-            let gap = if row.event.len() > width { next_line.as_str() } else { "  " };
-            let fits = width + 5 + row.words.len() + Style::columns(aside) <= room;
-            let words = style.paint(row.paint, wrapped(&row.words, width + 4, room));
-            let line = format!(
-                "  {:width$}{gap}{words}{}{aside}",
-                row.event,
-                if fits { " " } else { &next_line }
-            );
-            let _ = writeln!(out, "{}", line.trim_end());
-            for line in row.details {
-                let _ = writeln!(out, "    - {}", wrapped(&line, 6, room));
-            }
-        }
-        for clients in clients(&redis) {
-            let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, wrapped(&clients, 2, room)));
+    let findings = run.verdict.findings();
+    let survivals = run.verdict.survivals();
+    let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
+    let has_several_systems = survivals.iter().any(|redis| redis.system != survivals[0].system);
+
+    let mut out = String::new();
+    if has_several_systems && !verbose {
+        out.push('\n');
+        write_summaries(&mut out, &survivals, &findings, numbers, style);
+    } else {
+        for redis in &survivals {
+            write_table(&mut out, redis, &findings, numbers, style);
         }
     }
-    out.extend(
-        not_run(run)
-            .map(|line| format!("\n{}\n", style.paint(Paint::Quiet, wrapped(&line, 0, room)))),
-    );
+
+    if let Some(line) = not_run(run) {
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, wrapped(&line, 0, line_width)));
+    }
     out
 }
 
+/// Writes one line for each deployment.
+fn write_summaries(
+    out: &mut String,
+    survivals: &[Survivals<'_>],
+    findings: &[Reported],
+    numbers: &Numbers,
+    style: &Style,
+) {
+    let systems: BTreeSet<&str> = survivals.iter().map(|redis| redis.system).collect();
+    for system in systems {
+        let summaries: Vec<String> = survivals
+            .iter()
+            .filter(|redis| redis.system == system)
+            .map(|redis| summary(redis, findings, numbers, style))
+            .collect();
+        let title = style.paint(Paint::Strong, harmless(system));
+        let _ = writeln!(out, "{title}: {}", summaries.join(" · "));
+    }
+}
+
+fn write_table(
+    out: &mut String,
+    redis: &Survivals<'_>,
+    findings: &[Reported],
+    numbers: &Numbers,
+    style: &Style,
+) {
+    let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
+    let title = style.paint(Paint::Strong, harmless(&name(redis)));
+    let _ = writeln!(out, "\n{title} in {}", harmless(&origin(redis)));
+
+    let rows = rows(redis, findings);
+    let event_width = rows
+        .iter()
+        .map(|row| row.event.len())
+        .filter(|width| *width <= MAX_EVENT_WIDTH)
+        .max()
+        .unwrap_or(MAX_EVENT_WIDTH);
+    for row in &rows {
+        write_row(out, row, event_width, numbers, style);
+    }
+
+    for line in clients(redis) {
+        let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, wrapped(&line, 2, line_width)));
+    }
+}
+
+fn write_row(out: &mut String, row: &Row, event_width: usize, numbers: &Numbers, style: &Style) {
+    let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
+    let indent = event_width + 4;
+    let next_line = format!("\n{:indent$}", "");
+
+    let mut suffix = match &row.down {
+        Some(down) => format!("· {down} "),
+        None => String::new(),
+    };
+    suffix.push_str(&references_to(&row.findings, numbers));
+    let suffix = suffix.trim_end();
+    let suffix_fits = indent + row.words.len() + 1 + Style::columns(suffix) <= line_width;
+
+    let gap = if row.event.len() > event_width { next_line.as_str() } else { "  " };
+    let words = style.paint(row.paint, wrapped(&row.words, indent, line_width));
+    let separator = if suffix_fits { " " } else { next_line.as_str() };
+    let line = format!("  {:event_width$}{gap}{words}{separator}{suffix}", row.event);
+    let _ = writeln!(out, "{}", line.trim_end());
+
+    for detail in &row.details {
+        let _ = writeln!(out, "    - {}", wrapped(detail, 6, line_width));
+    }
+}
+
 /// How an event ended, with its rank from good to bad.
-fn outcome(result: &Outcome<'_>) -> (u8, &'static str) {
+fn ranked_outcome(result: &Outcome<'_>) -> (u8, &'static str) {
     match result.fate {
         _ if result.standing == Standing::Broken => (7, "with no verdict"),
         Fate::Loses => (3, "lost"),
@@ -419,21 +495,23 @@ fn outcome(result: &Outcome<'_>) -> (u8, &'static str) {
     }
 }
 
-/// How many events of all Redis ended how, in one line.
+/// Counts the events of every Redis by outcome, in one line. Returns `None` if no event ran.
 pub(super) fn counts(run: &Run) -> Option<String> {
-    let mut words: Vec<_> = run
-        .verdict
-        .survivals()
-        .iter()
-        .flat_map(|redis| redis.results.values())
-        .map(outcome)
-        .collect();
-    words.sort_unstable();
-    let parts: Vec<String> =
-        words.chunk_by(PartialEq::eq).map(|same| format!("{} {}", same.len(), same[0].1)).collect();
-    (!words.is_empty()).then(|| {
-        format!("{} in {}: {}", plural(words.len(), "event"), seconds(run.took), parts.join(", "))
-    })
+    let survivals = run.verdict.survivals();
+    let mut outcomes: Vec<_> =
+        survivals.iter().flat_map(|redis| redis.results.values()).map(ranked_outcome).collect();
+    if outcomes.is_empty() {
+        return None;
+    }
+    outcomes.sort_unstable();
+
+    let mut parts = Vec::new();
+    for group in outcomes.chunk_by(PartialEq::eq) {
+        let (_rank, outcome) = group[0];
+        parts.push(format!("{} {outcome}", group.len()));
+    }
+    let events = plural(outcomes.len(), "event");
+    Some(format!("{events} in {}: {}", seconds(run.took), parts.join(", ")))
 }
 
 #[cfg(test)]
@@ -499,7 +577,7 @@ mod tests {
         ] {
             assert!(text.contains(expected), "{expected}{text}");
         }
-        assert!(text.lines().all(|line| Style::columns(line) <= WIDTH), "{text}");
+        assert!(text.lines().all(|line| Style::columns(line) <= DEFAULT_WIDTH), "{text}");
         assert_eq!(
             counts(&run()).as_deref(),
             Some("3 events in 0.00 s: 1 lost the last writes, 1 lost, 1 not recovered")

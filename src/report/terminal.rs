@@ -24,19 +24,20 @@ use std::{
 
 /// Most notes shown below a guarantee without `--verbose`; all of them are in the JSON report.
 pub(super) const NOTES: usize = 4;
-/// Columns for text where nothing limits the line.
-const WIDE: usize = 100;
-/// Columns for a promise where nothing limits the line; a longer one moves what follows it.
-const PROMISE: usize = 76;
+/// The line width if the terminal sets none.
+const DEFAULT_WIDTH: usize = 100;
+/// The width of a guarantee's text if the terminal sets none. A longer text shifts the columns
+/// after it.
+const MAX_TEXT_WIDTH: usize = 76;
 /// Columns for a time: `12 min 05 s`.
-const TIME: usize = 10;
+const TIME_WIDTH: usize = 10;
 /// Most lines under one heading of caveats in an abridged report.
-const CAVEATS: usize = 2;
+const MAX_CAVEAT_LINES: usize = 2;
 /// A red report of more guarantees than this is abridged.
 const MANY_GUARANTEES: usize = 12;
-/// The sign of what is blocked by another fault, and its colour.
+/// The sign and colour of a guarantee that another fault blocks.
 pub(super) const BLOCKED: (&str, Paint) = Mark::Blocked.symbol();
-/// The sign of what holds with a warning, and its colour.
+/// The sign and colour of a guarantee that holds with a warning.
 pub(super) const WARNING: (&str, Paint) = Mark::Warning.symbol();
 
 /// Writes the whole report; `verbose` adds what was measured.
@@ -47,7 +48,7 @@ pub(super) fn render(
 ) -> String {
     let mut out = String::new();
     if has_only_an_ending(run) && !verbose {
-        ending(&mut out, run, style);
+        write_verdict(&mut out, run, style);
         return out;
     }
     let results = Results::of(&run.verdict);
@@ -57,25 +58,23 @@ pub(super) fn render(
     let has_events = run.verdict.rows().next().is_some();
     let common = if verbose { common_notes(guarantees) } else { BTreeSet::new() };
 
-    totals(&mut out, run, guarantees, style);
-    header(&mut out, run, style);
+    write_totals(&mut out, run, guarantees, style);
+    write_header(&mut out, run, style);
     if has_events {
         out.push_str(&survival::text(run, &problems::numbers(&problems), style, verbose));
     }
     out.push_str(&problem_list::text(run, &problems, detail, style));
-    if has_events {
-        out.extend(
-            diagnostic::hints(&run.verdict.hints())
-                .map(|line| format!("\n{}\n", style.paint(Paint::Quiet, line))),
-        );
+    if has_events && let Some(line) = diagnostic::hints(&run.verdict.hints()) {
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, line));
     }
-    list_of_guarantees(&mut out, guarantees, &problems, &common, detail, style);
-    not_tested(&mut out, guarantees, style);
+    write_guarantees(&mut out, guarantees, &problems, &common, detail, style);
+    write_not_tested(&mut out, guarantees, style);
     out.push_str(&super::exemptions::text(&run.verdict.exemptions, style));
-    list_of_caveats(&mut out, run, detail, style);
-    list_of_remarks(&mut out, all_remarks(run, common, coverage), detail, guarantees, style);
+    write_caveats(&mut out, run, detail, style);
+    write_remarks(&mut out, all_remarks(run, common, coverage), detail, guarantees, style);
+
     out.push('\n');
-    ending(&mut out, run, style);
+    write_verdict(&mut out, run, style);
     out
 }
 
@@ -96,15 +95,9 @@ fn has_only_an_ending(run: &Run) -> bool {
     run.verdict.scenarios.is_empty() && (run.unmeasured.is_some() || run.verdict.shard.is_some())
 }
 
-fn header(out: &mut String, run: &Run, style: &Style) {
-    let _ = writeln!(
-        out,
-        "{}",
-        style.paint(
-            Paint::Quiet,
-            format!("redis-conformance {} · target {}", run.version, run.target)
-        )
-    );
+fn write_header(out: &mut String, run: &Run, style: &Style) {
+    let header = format!("redis-conformance {} · target {}", run.version, run.target);
+    let _ = writeln!(out, "{}", style.paint(Paint::Quiet, header));
 }
 
 /// Each check that passed, with what it saw.
@@ -114,8 +107,8 @@ fn passed_checks(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
     })
 }
 
-/// Each document with its guarantees and their notes, without the `common` ones.
-fn list_of_guarantees(
+/// Writes each document with its guarantees and their notes, except for the `common` notes.
+fn write_guarantees(
     out: &mut String,
     guarantees: &[Guarantee<'_>],
     problems: &[Problem<'_, '_>],
@@ -123,72 +116,89 @@ fn list_of_guarantees(
     detail: Detail,
     style: &Style,
 ) {
-    let verbose = detail == Detail::Verbose;
-    let is_folded = |guarantee: &&Guarantee<'_>| {
-        detail == Detail::Abridged
-            && guarantees.len() > MANY_GUARANTEES
-            && guarantee.standing == Standing::Holds
-    };
-    let columns = Columns::of(guarantees, problems, style);
+    let folds_holding = detail == Detail::Abridged && guarantees.len() > MANY_GUARANTEES;
+    let columns = Columns::measure(guarantees, problems, style);
+
     for document in documents(guarantees) {
-        let title = format!(
-            "{} · {}",
-            style.paint(Paint::Strong, document[0].system),
-            style.paint(Paint::Strong, document[0].feature)
-        );
-        let _ = writeln!(out, "\n{}", style.hanging("", &title));
-        let (blocked, others): (Vec<_>, Vec<_>) =
-            document.iter().partition(|guarantee| guarantee.is_blocked());
-        let (folded, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_folded);
-        for guarantee in others {
-            line(out, guarantee, problems, &columns, style);
-            if detail == Detail::Abridged {
-                continue;
-            }
-            let shown =
-                guarantee.scenarios.iter().copied().filter(|scenario| {
-                    verbose || scenario.outcome.standing() > Standing::Undecided
-                });
-            let notes = packed(
-                notes(shown, common, if verbose { usize::MAX } else { NOTES }),
-                columns.room,
-            );
-            let first_runs = guarantee
-                .scenarios
-                .iter()
-                .copied()
-                .filter(|scenario| verbose && scenario.repetition == 1);
-            for note in notes.into_iter().chain(first_runs.flat_map(passed_checks)) {
-                let _ = writeln!(
-                    out,
-                    "{}",
-                    style.hanging(&" ".repeat(columns.before), &style.paint(Paint::Quiet, note))
-                );
+        let system = style.paint(Paint::Strong, document[0].system);
+        let feature = style.paint(Paint::Strong, document[0].feature);
+        let _ = writeln!(out, "\n{}", style.hanging("", &format!("{system} · {feature}")));
+
+        let mut blocked = Vec::new();
+        let mut folded = Vec::new();
+        for guarantee in document {
+            if guarantee.is_blocked() {
+                blocked.push(guarantee);
+            } else if folds_holding && guarantee.standing == Standing::Holds {
+                folded.push(guarantee);
+            } else {
+                write_guarantee(out, guarantee, problems, &columns, style);
+                write_notes(out, guarantee, common, detail, &columns, style);
             }
         }
-        shared_lines(out, &folded, problems, style);
-        if !blocked.is_empty() {
-            let ids = sorted_ids(&blocked);
-            let stopped = blocked
-                .iter()
-                .flat_map(|guarantee| &guarantee.scenarios)
-                .filter(|scenario| scenario.is_blocked());
-            let numbers = stopped
-                .filter_map(|scenario| problems::of_scenario(problems, scenario))
-                .map(|problem| problem.number);
-            let text =
-                format!("blocked by {}: {}", diagnostic::references(numbers), ids.join(", "));
-            let _ = writeln!(
-                out,
-                "{}",
-                style.hanging(&format!("  {} ", style.paint(BLOCKED.1, BLOCKED.0)), &text)
-            );
-        }
+        write_folded(out, &folded, problems, style);
+        write_blocked(out, &blocked, problems, style);
     }
 }
 
-/// Guarantees that hold share a line if the same is to be said of them.
-fn shared_lines(
+/// Writes the notes below a guarantee. A verbose report adds the checks that passed.
+fn write_notes(
+    out: &mut String,
+    guarantee: &Guarantee<'_>,
+    common: &BTreeSet<String>,
+    detail: Detail,
+    columns: &Columns,
+    style: &Style,
+) {
+    if detail == Detail::Abridged {
+        return;
+    }
+
+    let verbose = detail == Detail::Verbose;
+    let scenarios = guarantee.scenarios.iter().copied();
+    let shown = scenarios
+        .clone()
+        .filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
+    let max_notes = if verbose { usize::MAX } else { NOTES };
+    let mut lines = pack_into_lines(notes(shown, common, max_notes), columns.notes_width);
+    if verbose {
+        let first_runs = scenarios.filter(|scenario| scenario.repetition == 1);
+        lines.extend(first_runs.flat_map(passed_checks));
+    }
+
+    let indent = " ".repeat(columns.indent);
+    for line in lines {
+        let _ = writeln!(out, "{}", style.hanging(&indent, &style.paint(Paint::Quiet, line)));
+    }
+}
+
+/// Writes one line for all blocked guarantees, with the problems that block them.
+fn write_blocked(
+    out: &mut String,
+    blocked: &[&Guarantee<'_>],
+    problems: &[Problem<'_, '_>],
+    style: &Style,
+) {
+    if blocked.is_empty() {
+        return;
+    }
+
+    let ids = sorted_ids(blocked);
+    let numbers = blocked
+        .iter()
+        .flat_map(|guarantee| &guarantee.scenarios)
+        .filter(|scenario| scenario.is_blocked())
+        .filter_map(|scenario| problems::of_scenario(problems, scenario))
+        .map(|problem| problem.number);
+    let text = format!("blocked by {}: {}", diagnostic::references(numbers), ids.join(", "));
+
+    let (sign, paint) = BLOCKED;
+    let prefix = format!("  {} ", style.paint(paint, sign));
+    let _ = writeln!(out, "{}", style.hanging(&prefix, &text));
+}
+
+/// Writes guarantees that hold. Those with the same limits and references share a line.
+fn write_folded(
     out: &mut String,
     holding: &[&Guarantee<'_>],
     problems: &[Problem<'_, '_>],
@@ -221,28 +231,35 @@ fn shared_lines(
     }
 }
 
-fn not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Style) {
+/// Writes the three sections that explain why scenarios were not tested.
+fn write_not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Style) {
     let reasons = reasons(guarantees);
+
     let absent: Vec<_> = reasons.iter().filter(|reason| reason.scenario.is_absent()).collect();
-    untried(out, "Not tested: the manifests do not contain it", &absent, style);
+    write_untested_section(out, "Not tested: the manifests do not contain it", &absent, style);
+
     let unproven: Vec<_> =
         reasons.iter().filter(|reason| reason.standing == Standing::NotProven).collect();
-    untried(out, "Not tested: something is missing here", &unproven, style);
-    let open: Vec<_> = reasons
+    write_untested_section(out, "Not tested: something is missing here", &unproven, style);
+
+    let need_input: Vec<_> = reasons
         .iter()
         .filter(|reason| reason.snippet().is_some() && !reason.scenario.is_absent())
         .collect();
-    untried(out, "Not tested: more information is needed", &open, style);
+    write_untested_section(out, "Not tested: more information is needed", &need_input, style);
 }
 
-fn list_of_caveats(out: &mut String, run: &Run, detail: Detail, style: &Style) {
-    let all = run.verdict.guarantees();
-    let records =
-        caveats::other_records(&all, &run.verdict.remarks).filter(|_| detail == Detail::Verbose);
-    for (title, mut lines) in caveats::sections(&all).chain(records) {
-        if detail == Detail::Abridged && lines.len() > CAVEATS {
+fn write_caveats(out: &mut String, run: &Run, detail: Detail, style: &Style) {
+    let guarantees = run.verdict.guarantees();
+    let mut sections: Vec<_> = caveats::sections(&guarantees).collect();
+    if detail == Detail::Verbose {
+        sections.extend(caveats::other_records(&guarantees, &run.verdict.remarks));
+    }
+
+    for (title, mut lines) in sections {
+        if detail == Detail::Abridged && lines.len() > MAX_CAVEAT_LINES {
             let others = lines
-                .split_off(CAVEATS - 1)
+                .split_off(MAX_CAVEAT_LINES - 1)
                 .into_iter()
                 .flat_map(|(guarantees, _)| guarantees)
                 .collect();
@@ -252,25 +269,19 @@ fn list_of_caveats(out: &mut String, run: &Run, detail: Detail, style: &Style) {
         for (guarantees, text) in lines {
             let mut ids = sorted_ids(&guarantees);
             ids.dedup();
-            let _ = writeln!(
-                out,
-                "  {}",
-                style.wrap(
-                    &format!("{}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text)),
-                    2,
-                    4
-                )
-            );
+            let line =
+                format!("{}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text));
+            let _ = writeln!(out, "  {}", style.wrap(&line, 2, 4));
         }
     }
 }
 
 fn all_remarks(run: &Run, common_notes: BTreeSet<String>, coverage: &[Coverage]) -> Vec<String> {
-    let of_run = run.verdict.remarks.iter().map(|remark| in_its_words(run, &harmless(remark)));
+    let of_run = run.verdict.remarks.iter().map(|remark| in_native_terms(run, &harmless(remark)));
     of_run.chain(common_notes).chain(super::coverage::remarks(coverage)).collect()
 }
 
-fn list_of_remarks(
+fn write_remarks(
     out: &mut String,
     all: Vec<String>,
     detail: Detail,
@@ -291,10 +302,14 @@ fn list_of_remarks(
     }
 }
 
-fn totals(out: &mut String, run: &Run, guarantees: &[Guarantee<'_>], style: &Style) {
-    match survival::counts(run).filter(|_| guarantees.is_empty()) {
-        Some(counts) => drop(writeln!(out, "{}", style.wrap(&counts, 0, 2))),
-        None => counted(out, run, style),
+/// Writes the first line: the counts of guarantees, or those of events if there are no guarantees.
+fn write_totals(out: &mut String, run: &Run, guarantees: &[Guarantee<'_>], style: &Style) {
+    if guarantees.is_empty()
+        && let Some(counts) = survival::counts(run)
+    {
+        let _ = writeln!(out, "{}", style.wrap(&counts, 0, 2));
+    } else {
+        write_guarantee_counts(out, run, style);
     }
 }
 
@@ -312,68 +327,77 @@ fn references(guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>]) -> String
     )
 }
 
-/// Where the columns of the list stand.
+/// The column widths of the list of guarantees.
 struct Columns {
-    id: usize,
-    /// What stands before the guarantee.
-    before: usize,
-    /// `None` if the terminal is too narrow for columns behind the promises.
-    promise: Option<usize>,
-    /// For notes, which stand below the guarantee.
-    room: usize,
+    id_width: usize,
+    /// The width of the sign and the id, with the spaces around them.
+    indent: usize,
+    /// The width of a guarantee's text. `None` if the terminal is too narrow for columns after it.
+    text_width: Option<usize>,
+    /// The width of the notes below a guarantee.
+    notes_width: usize,
 }
 
 impl Columns {
-    fn of(guarantees: &[Guarantee<'_>], problems: &[Problem<'_, '_>], style: &Style) -> Self {
-        let id = guarantees.iter().map(|guarantee| guarantee.id.chars().count()).max().unwrap_or(0);
-        let promise =
-            guarantees.iter().map(|guarantee| Style::columns(guarantee.promise)).max().unwrap_or(0);
-        let words = guarantees
-            .iter()
-            .map(|guarantee| Style::columns(&words_and_references(guarantee, problems)))
-            .max()
-            .unwrap_or(0);
-        let before = 4 + id + 2;
-        let promise = match style.width {
-            Some(width) => (before + promise + 2 + TIME + 2 + words <= width).then_some(promise),
-            None => Some(promise.min(PROMISE)),
+    fn measure(guarantees: &[Guarantee<'_>], problems: &[Problem<'_, '_>], style: &Style) -> Self {
+        let mut id_width = 0;
+        let mut longest_text = 0;
+        let mut longest_status = 0;
+        for guarantee in guarantees {
+            id_width = guarantee.id.chars().count().max(id_width);
+            longest_text = Style::columns(guarantee.promise).max(longest_text);
+            let status = words_and_references(guarantee, problems);
+            longest_status = Style::columns(&status).max(longest_status);
+        }
+
+        let indent = 4 + id_width + 2;
+        let needed_width = indent + longest_text + 2 + TIME_WIDTH + 2 + longest_status;
+        let text_width = match style.width {
+            Some(width) if needed_width <= width => Some(longest_text),
+            Some(_) => None,
+            None => Some(longest_text.min(MAX_TEXT_WIDTH)),
         };
-        Self { id, before, promise, room: style.width.unwrap_or(WIDE).saturating_sub(before) }
+        let notes_width = style.width.unwrap_or(DEFAULT_WIDTH).saturating_sub(indent);
+        Self { id_width, indent, text_width, notes_width }
     }
 }
 
-/// Notes that most guarantees of a system share speak of the run, and are reported once.
+/// Returns the notes that at least half of a system's guarantees share. Such a note is about the
+/// run as a whole, so it is reported once.
 pub(super) fn common_notes(guarantees: &[Guarantee<'_>]) -> BTreeSet<String> {
-    let mut systems: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut seen: BTreeMap<(&str, String), usize> = BTreeMap::new();
+    const MIN_OCCURRENCES: usize = 3;
+
+    let mut guarantees_per_system: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<(&str, String), usize> = BTreeMap::new();
     for guarantee in guarantees {
-        *systems.entry(guarantee.system).or_default() += 1;
-        let own: BTreeSet<String> = guarantee
+        *guarantees_per_system.entry(guarantee.system).or_default() += 1;
+        let distinct_notes: BTreeSet<String> = guarantee
             .scenarios
             .iter()
             .flat_map(|scenario| &scenario.notes)
             .map(|note| one_line(note))
             .collect();
-        for note in own {
-            *seen.entry((guarantee.system, note)).or_default() += 1;
+        for note in distinct_notes {
+            *occurrences.entry((guarantee.system, note)).or_default() += 1;
         }
     }
-    let shared = |system: &str, times: usize| {
-        times >= 3 && times * 2 >= systems.get(system).copied().unwrap_or(0)
-    };
-    seen.into_iter()
-        .filter(|((system, _), times)| shared(system, *times))
-        .map(|((_, note), _)| note)
-        .collect()
+
+    let mut common = BTreeSet::new();
+    for ((system, note), count) in occurrences {
+        let total = guarantees_per_system.get(system).copied().unwrap_or(0);
+        if count >= MIN_OCCURRENCES && count * 2 >= total {
+            common.insert(note);
+        }
+    }
+    common
 }
 
 fn one_line(text: &str) -> String {
     harmless(text).replace('\n', " ")
 }
 
-/// One guarantee in one line: sign, id, promise, the time of its longest scenario, and what there
-/// is to say.
-fn line(
+/// Writes the line of a guarantee: sign, id, text, the time of its longest scenario, and status.
+fn write_guarantee(
     out: &mut String,
     guarantee: &Guarantee<'_>,
     problems: &[Problem<'_, '_>],
@@ -381,63 +405,73 @@ fn line(
     style: &Style,
 ) {
     let (sign, paint) = Mark::of(guarantee.standing, &guarantee.scenarios).symbol();
-    let id = style.paint(Paint::Strong, format!("{:id$}", guarantee.id, id = columns.id));
-    let (start, promise) =
-        (format!("  {} {id}  ", style.paint(paint, sign)), harmless(guarantee.promise));
-    let took = match guarantee.standing {
-        // Nothing was tried that took time.
-        Standing::NotProven | Standing::Undecided => String::new(),
-        _ => seconds(
-            guarantee.scenarios.iter().map(|scenario| scenario.took).max().unwrap_or_default(),
-        ),
-    };
-    let is_plain = guarantee.standing == Standing::Holds
-        && !guarantee.warns()
-        && guarantee.qualifiers().is_empty();
-    let words_paint = match paint {
-        _ if is_plain => Paint::Quiet,
-        Paint::Good => Paint::Odd,
-        other => other,
-    };
-    let words = style.paint(words_paint, words_and_references(guarantee, problems));
-    if let Some(room) = columns.promise {
-        let promise = Style::fit(&promise, room.max(Style::columns(&promise)));
-        let line = format!(
-            "{start}{promise}  {}  {words}",
-            style.paint(Paint::Quiet, format!("{took:>TIME$}"))
-        );
+    let id = style.paint(Paint::Strong, format!("{:id$}", guarantee.id, id = columns.id_width));
+    let prefix = format!("  {} {id}  ", style.paint(paint, sign));
+    let text = harmless(guarantee.promise);
+    let took = longest_time(guarantee);
+    let status =
+        style.paint(status_paint(guarantee, paint), words_and_references(guarantee, problems));
+
+    if let Some(width) = columns.text_width {
+        let text = Style::fit(&text, width.max(Style::columns(&text)));
+        let took = style.paint(Paint::Quiet, format!("{took:>TIME_WIDTH$}"));
+        let line = format!("{prefix}{text}  {took}  {status}");
         let _ = writeln!(out, "{}", line.trim_end());
         return;
     }
-    let aside: Vec<String> = [style.paint(Paint::Quiet, took), words]
-        .into_iter()
-        .filter(|part| !part.is_empty())
-        .collect();
-    let (line, aside) = (style.hanging(&start, &promise), aside.join(" · "));
-    let used = line.lines().last().map_or(0, Style::columns);
-    let _ = if used + 3 + Style::columns(&aside) <= columns.before + columns.room {
-        writeln!(out, "{line} · {aside}")
+
+    // Without columns, the time and the status follow the text, on the next line if need be.
+    let mut parts = vec![style.paint(Paint::Quiet, took), status];
+    parts.retain(|part| !part.is_empty());
+    let suffix = parts.join(" · ");
+    let line = style.hanging(&prefix, &text);
+    let used_width = line.lines().last().map_or(0, Style::columns);
+    if used_width + 3 + Style::columns(&suffix) <= columns.indent + columns.notes_width {
+        let _ = writeln!(out, "{line} · {suffix}");
     } else {
-        writeln!(out, "{line}\n{}", style.hanging(&" ".repeat(columns.before), &aside))
-    };
+        let _ = writeln!(out, "{line}\n{}", style.hanging(&" ".repeat(columns.indent), &suffix));
+    }
+}
+
+/// Formats the time of the longest scenario. It is empty if the guarantee was not tested.
+fn longest_time(guarantee: &Guarantee<'_>) -> String {
+    if matches!(guarantee.standing, Standing::NotProven | Standing::Undecided) {
+        return String::new();
+    }
+    seconds(guarantee.scenarios.iter().map(|scenario| scenario.took).max().unwrap_or_default())
+}
+
+fn status_paint(guarantee: &Guarantee<'_>, sign_paint: Paint) -> Paint {
+    let holds_without_limits = guarantee.standing == Standing::Holds
+        && !guarantee.warns()
+        && guarantee.qualifiers().is_empty();
+    match sign_paint {
+        _ if holds_without_limits => Paint::Quiet,
+        Paint::Good => Paint::Odd,
+        other => other,
+    }
 }
 
 fn words_and_references(guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>]) -> String {
     format!("{} {}", harmless(&words(guarantee)), references(guarantee, problems)).trim().to_owned()
 }
 
-/// What there is to say of a guarantee beside its sign.
+/// Returns the status of a guarantee: its number of scenarios, its verdict and the verdict's
+/// limits.
 pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
-    let scenarios = match guarantee.scenarios.len() {
-        1 => None,
-        scenarios => Some(plural(scenarios, "scenario")),
-    };
-    let word = if guarantee.is_blocked() { "blocked" } else { word(guarantee.standing) };
-    let word = (guarantee.standing != Standing::Holds).then(|| word.to_owned());
-    scenarios.into_iter().chain(word).chain(limits(guarantee)).collect::<Vec<_>>().join(", ")
+    let mut parts = Vec::new();
+    if guarantee.scenarios.len() != 1 {
+        parts.push(plural(guarantee.scenarios.len(), "scenario"));
+    }
+    if guarantee.standing != Standing::Holds {
+        let verdict = if guarantee.is_blocked() { "blocked" } else { word(guarantee.standing) };
+        parts.push(verdict.to_owned());
+    }
+    parts.extend(limits(guarantee));
+    parts.join(", ")
 }
 
-/// What limits the tick of a guarantee.
+/// Returns the qualifiers and the warning that limit a guarantee's verdict.
 fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
     // A repaired error is no warning of this guarantee: a qualifier names the copy.
     let is_only_repaired = guarantee
@@ -445,37 +479,41 @@ fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
         .iter()
         .flat_map(|scenario| &scenario.findings)
         .all(|finding| finding.repaired_in_copy);
-    let caveat = (guarantee.warns() && !is_only_repaired).then(|| "warning".to_owned());
-    guarantee.qualifiers().into_iter().chain(caveat).collect()
+
+    let mut limits = guarantee.qualifiers();
+    if guarantee.warns() && !is_only_repaired {
+        limits.push("warning".to_owned());
+    }
+    limits
 }
 
-/// At most so many notes of these scenarios, without those that the report has elsewhere.
+/// Returns up to `max_notes` notes of these scenarios, except those that the report shows
+/// elsewhere.
 pub(super) fn notes<'s>(
     scenarios: impl Iterator<Item = &'s ScenarioResult>,
     common: &BTreeSet<String>,
-    most: usize,
+    max_notes: usize,
 ) -> Vec<String> {
-    let mut all: Vec<String> = Vec::new();
+    let mut notes: Vec<String> = Vec::new();
     for note in scenarios.flat_map(|scenario| &scenario.notes) {
         let note = one_line(note);
-        if !all.contains(&note)
-            && !common.contains(&note)
-            && !note.starts_with(REFUTED)
-            && !note.starts_with(DEPARTS)
-        {
-            all.push(note);
+        let is_shown_elsewhere =
+            common.contains(&note) || note.starts_with(REFUTED) || note.starts_with(DEPARTS);
+        if !is_shown_elsewhere && !notes.contains(&note) {
+            notes.push(note);
         }
     }
-    if all.len() > most {
-        let more = all.len() - most;
-        all.truncate(most);
-        all.push(format!("{more} more in the evidence"));
+
+    if notes.len() > max_notes {
+        let more = notes.len() - max_notes;
+        notes.truncate(max_notes);
+        notes.push(format!("{more} more in the evidence"));
     }
-    all
+    notes
 }
 
-/// Sentences in as few lines as they need.
-fn packed(all: Vec<String>, room: usize) -> Vec<String> {
+/// Joins notes into as few lines as possible.
+fn pack_into_lines(all: Vec<String>, room: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for note in all {
         match lines.last_mut() {
@@ -502,63 +540,73 @@ pub(crate) fn shell_words<'a>(arguments: impl Iterator<Item = &'a str>) -> Strin
     quoted.join(" ")
 }
 
-/// What could not be tried, each reason once: what the target cannot do and how to get it, or what
-/// the manifests do not contain.
-fn untried(out: &mut String, title: &str, reasons: &[&Reason<'_, '_>], style: &Style) {
+/// Writes a section with each reason once: a capability that the target lacks and how to get it, or
+/// something that the manifests do not contain.
+fn write_untested_section(
+    out: &mut String,
+    title: &str,
+    reasons: &[&Reason<'_, '_>],
+    style: &Style,
+) {
     if reasons.is_empty() {
         return;
     }
     let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
     let width = reasons.iter().map(|reason| reason.ids().chars().count()).max().unwrap_or(0);
     for reason in reasons {
-        let is_a_part =
-            reason.guarantees.len() == 1 && reason.guarantees[0].standing == Standing::HoldsInPart;
-        let part =
-            if is_a_part { format!("{}: ", reason.scenario.scenario) } else { String::new() };
-        let lacks = match &reason.scenario.outcome {
-            Outcome::Unsupported { capability, .. } => {
-                format!("{}: ", style.paint(Paint::Odd, harmless(&capability.to_string())))
-            }
-            _ => String::new(),
-        };
         let ids = style.paint(Paint::Strong, format!("{:width$}", reason.ids()));
-        let start = format!("  {ids}  ");
-        let _ = match reason.snippet() {
-            // Not indented, so that it can be pasted into a YAML file.
-            Some((first, snippet)) => writeln!(
-                out,
-                "{}\n\n{}\n",
-                style.hanging(&start, &harmless(first)),
-                harmless(snippet)
-            ),
-            None => writeln!(
-                out,
-                "{}",
-                style.hanging(&start, &format!("{lacks}{}{}", harmless(&part), reason.text()))
-            ),
-        };
+        let prefix = format!("  {ids}  ");
+        if let Some((intro, snippet)) = reason.snippet() {
+            let intro = style.hanging(&prefix, &harmless(intro));
+            // The snippet is not indented, so that it can be pasted into a YAML file.
+            let _ = writeln!(out, "{intro}\n\n{}\n", harmless(snippet));
+        } else {
+            let _ =
+                writeln!(out, "{}", style.hanging(&prefix, &untested_explanation(reason, style)));
+        }
     }
+
     if out.ends_with("\n\n") {
         out.pop();
     }
 }
 
-fn counted(out: &mut String, run: &Run, style: &Style) {
+/// Returns the reason's text after the missing capability and, if the rest of its guarantee holds,
+/// the scenario's name.
+fn untested_explanation(reason: &Reason<'_, '_>, style: &Style) -> String {
+    let capability = match &reason.scenario.outcome {
+        Outcome::Unsupported { capability, .. } => {
+            format!("{}: ", style.paint(Paint::Odd, harmless(&capability.to_string())))
+        }
+        _ => String::new(),
+    };
+    let rest_holds =
+        reason.guarantees.len() == 1 && reason.guarantees[0].standing == Standing::HoldsInPart;
+    let scenario =
+        if rest_holds { format!("{}: ", reason.scenario.scenario) } else { String::new() };
+    format!("{capability}{}{}", harmless(&scenario), reason.text())
+}
+
+fn write_guarantee_counts(out: &mut String, run: &Run, style: &Style) {
     let counts = run.verdict.counts();
+    let fully_holding = counts.holds - counts.in_part;
+    let blocked = run.verdict.blocked();
+    let categories = [
+        (fully_holding, if fully_holding == 1 { "holds" } else { "hold" }, Paint::Good),
+        (counts.in_part, word(Standing::HoldsInPart), Paint::Odd),
+        (counts.violated - blocked, word(Standing::Violated), Paint::Bad),
+        (blocked, "blocked", Paint::Odd),
+        (counts.broken, "with no verdict", Paint::Bad),
+        (counts.undecided + counts.not_proven, word(Standing::NotProven), Paint::Odd),
+    ];
+
     let mut parts: Vec<String> = Vec::new();
-    let mut part = |number: usize, word: &str, paint: Paint| {
+    for (number, word, paint) in categories {
         if number > 0 {
             parts.push(style.paint(paint, format!("{number} {word}")));
         }
-    };
-    let whole = counts.holds - counts.in_part;
-    part(whole, if whole == 1 { "holds" } else { "hold" }, Paint::Good);
-    part(counts.in_part, word(Standing::HoldsInPart), Paint::Odd);
-    let blocked = run.verdict.blocked();
-    part(counts.violated - blocked, word(Standing::Violated), Paint::Bad);
-    part(blocked, "blocked", Paint::Odd);
-    part(counts.broken, "with no verdict", Paint::Bad);
-    part(counts.undecided + counts.not_proven, word(Standing::NotProven), Paint::Odd);
+    }
+
     let parts = if parts.is_empty() { String::new() } else { format!(": {}", parts.join(", ")) };
     let line = format!(
         "{}{parts} · {} in {}",
@@ -569,22 +617,27 @@ fn counted(out: &mut String, run: &Run, style: &Style) {
     let _ = writeln!(out, "{}", style.wrap(&line, 0, 2));
 }
 
-fn ending(out: &mut String, run: &Run, style: &Style) {
+fn write_verdict(out: &mut String, run: &Run, style: &Style) {
     let ending = run.exit();
-    let line = ending
-        .line(|words| style.paint(paint_of(ending.exit, run.verdict.is_fully_tested()), words));
-    let _ = writeln!(out, "{}", style.wrap(&in_its_words(run, &line), 0, 2));
+    let paint = paint_of(ending.exit, run.verdict.is_fully_tested());
+    let line = ending.line(|words| style.paint(paint, words));
+    let _ = writeln!(out, "{}", style.wrap(&in_native_terms(run, &line), 0, 2));
 }
 
-/// In the words of Docker Compose, if every Redis of the run is a service.
-fn in_its_words(run: &Run, text: &str) -> String {
-    let is_of_compose = |scenario: &ScenarioResult| {
-        scenario.survival.as_ref().is_some_and(|survival| survival.details.of_compose)
-    };
-    let results = run.verdict.scenarios.iter().filter_map(|scenario| scenario.survival.as_ref());
-    let text =
-        results.fold(text.to_owned(), |text, result| result.details.compose_names.restore(&text));
-    survival::worded(run.verdict.scenarios.iter().all(is_of_compose), &text)
+/// Translates `text` into the terms of Docker Compose, if every Redis of the run is a Compose
+/// service.
+fn in_native_terms(run: &Run, text: &str) -> String {
+    let mut text = text.to_owned();
+    let mut is_all_compose = true;
+    for scenario in &run.verdict.scenarios {
+        if let Some(survival) = &scenario.survival {
+            text = survival.details.compose_names.restore(&text);
+            is_all_compose &= survival.details.of_compose;
+        } else {
+            is_all_compose = false;
+        }
+    }
+    survival::worded(is_all_compose, &text)
 }
 
 /// The colour of how a run ended.
@@ -596,7 +649,7 @@ pub(super) fn paint_of(exit: Exit, is_fully_tested: bool) -> Paint {
     }
 }
 
-/// A path as one would type it from here.
+/// Formats a path relative to the current directory, if it is inside that directory.
 #[must_use]
 pub fn nearby(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();

@@ -12,7 +12,7 @@ use super::{
 use crate::verdicts::{History, Outcome, ScenarioResult, history::EventKind};
 use std::{collections::BTreeMap, time::Instant};
 
-/// The scenarios run at the same time, and are printed in order.
+/// The screen of the tour. The scenarios run at the same time, and are printed in order.
 pub(crate) struct Tour {
     style: Style,
     titles: Vec<&'static str>,
@@ -34,20 +34,16 @@ impl Tour {
         }
     }
 
+    /// Renders a finished scenario: its title, its faults and its result.
     fn scene(&self, index: usize, result: &ScenarioResult) -> Vec<String> {
         let style = &self.style;
         let mut lines = vec![String::new()];
-        lines.extend(style.paragraph(
-            &style.paint(Paint::Strong, format!("{}. ", index + 1)),
-            Some(Paint::Strong),
-            self.titles[index],
-        ));
+        let number = style.paint(Paint::Strong, format!("{}. ", index + 1));
+        lines.extend(style.paragraph(&number, Some(Paint::Strong), self.titles[index]));
+
+        let fault_prefix = format!("   {} ", style.paint(Paint::Bad, "▼"));
         for fault in result.steps.iter().filter_map(|step| step.text.strip_prefix("When ")) {
-            lines.extend(style.paragraph(
-                &format!("   {} ", style.paint(Paint::Bad, "▼")),
-                None,
-                &harmless(fault),
-            ));
+            lines.extend(style.paragraph(&fault_prefix, None, &harmless(fault)));
         }
 
         let (sign, sign_paint) = sign(result.outcome.standing());
@@ -56,17 +52,12 @@ impl Tour {
         } else {
             conclusion(result, style)
         };
-        lines.extend(style.paragraph(
-            &format!("   {} ", style.paint(sign_paint, sign)),
-            paint,
-            &text,
-        ));
-        for text in departures(result) {
-            lines.extend(style.paragraph(
-                "     ",
-                Some(Paint::Quiet),
-                &format!("In our example, {}", harmless(text)),
-            ));
+        let result_prefix = format!("   {} ", style.paint(sign_paint, sign));
+        lines.extend(style.paragraph(&result_prefix, paint, &text));
+
+        for departure in departures(result) {
+            let text = format!("In our example, {}", harmless(departure));
+            lines.extend(style.paragraph("     ", Some(Paint::Quiet), &text));
         }
         lines
     }
@@ -85,21 +76,33 @@ impl Tour {
     }
 }
 
-/// What clients measured, or else the last step that held.
+/// Returns what the clients measured, or else the text of the last step without its keyword.
 fn observed(result: &ScenarioResult) -> String {
-    let last_step = || Some(result.steps.last()?.text.split_once(' ')?.1.to_owned());
-    result.history.as_deref().and_then(measurements).or_else(last_step).unwrap_or_default()
+    if let Some(measured) = result.history.as_deref().and_then(measurements) {
+        return measured;
+    }
+    match result.steps.last().and_then(|step| step.text.split_once(' ')) {
+        Some((_keyword, text)) => text.to_owned(),
+        None => String::new(),
+    }
 }
 
 fn measurements(history: &History) -> Option<String> {
     if !history.contents.is_empty() {
         return Some(history.contents.iter().map(before_and_after).collect::<Vec<_>>().join("\n"));
     }
-    history.writes.as_ref().filter(|writes| writes.compared)?;
-    let last = |kind| history.events.iter().rfind(|event| event.kind == kind);
-    let new_master = last(EventKind::SwitchMaster)
-        .and(last(EventKind::Writable))
-        .map(|event| event.what.clone());
+    if !history.writes.as_ref()?.compared {
+        return None;
+    }
+
+    let mut parts = Vec::new();
+    let last_event = |kind| history.events.iter().rfind(|event| event.kind == kind);
+    if last_event(EventKind::SwitchMaster).is_some()
+        && let Some(new_master) = last_event(EventKind::Writable)
+    {
+        parts.push(new_master.what.clone());
+    }
+
     let loss = match &history.loss {
         Some(loss) if loss.total => {
             format!("total loss of {}, as expected", plural(loss.writes, "acknowledged write"))
@@ -107,9 +110,12 @@ fn measurements(history: &History) -> Option<String> {
         Some(loss) => format!("{} lost, as expected", plural(loss.writes, "acknowledged write")),
         None => "no acknowledged write lost".to_owned(),
     };
-    let outage =
-        history.outage.as_ref().map(|outage| format!("down {}", seconds(outage.span.time())));
-    Some([new_master, Some(loss), outage].into_iter().flatten().collect::<Vec<_>>().join(" · "))
+    parts.push(loss);
+
+    if let Some(outage) = &history.outage {
+        parts.push(format!("down {}", seconds(outage.span.time())));
+    }
+    Some(parts.join(" · "))
 }
 
 impl Screen for Tour {
@@ -129,12 +135,11 @@ impl Screen for Tour {
                 }
                 lines
             }
-            Event::ImageComes { image, progress } => self
-                .pulls
-                .take(&image, progress, now)
-                .filter(|_| !self.style.live)
-                .into_iter()
-                .collect(),
+            Event::ImageComes { image, progress } => {
+                let line = self.pulls.take(&image, progress, now);
+                // A live screen shows the pulls in its frame.
+                if self.style.live { Vec::new() } else { line.into_iter().collect() }
+            }
             Event::Remark(remark) => self.remark(&harmless(&remark)),
             Event::Interrupted { .. } => {
                 vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")]
@@ -147,14 +152,11 @@ impl Screen for Tour {
         let elapsed = now.saturating_duration_since(self.started).as_secs();
         let progress =
             format!("… {} of {} done, {elapsed} s", self.finished.len(), self.titles.len());
-        let lines = [String::new(), progress]
-            .into_iter()
-            .chain(self.pulls.lines(now).map(|(text, speed)| format!("  {text}  {speed}")));
-        lines
-            .map(|line| {
-                self.style.paint(Paint::Quiet, Style::cut(&line, self.style.width.unwrap_or(80)))
-            })
-            .collect()
+        let mut lines = vec![String::new(), progress];
+        lines.extend(self.pulls.lines(now).map(|(text, speed)| format!("  {text}  {speed}")));
+
+        let width = self.style.width.unwrap_or(80);
+        lines.iter().map(|line| self.style.paint(Paint::Quiet, Style::cut(line, width))).collect()
     }
 
     fn is_live(&self) -> bool {

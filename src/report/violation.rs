@@ -1,4 +1,5 @@
-//! The named rows in which the formats for people explain a scenario that did not hold.
+//! Builds the named rows, such as `expected` and `seen`, with which the human-readable reports
+//! explain a scenario that did not pass.
 
 use super::{
     causes::{reason_of, step_and_message},
@@ -10,67 +11,70 @@ const LONGEST_LINE: usize = 480;
 /// The characters that stay at each end of a longer line.
 const KEPT: usize = 220;
 
-/// The document's section, what was expected and seen, the cause, the lines and the change, as far
-/// as they are known.
+/// Returns the rows that are known: the document's section, the expected and the actual result,
+/// the cause, the manifest lines and the fix.
 pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
-    let (step, reason) = (step_and_message(&scenario.outcome).0, reason_of(scenario));
-    let mut rows =
-        Vec::from_iter(scenario.citation().map(|citation| ("document", citation.to_string())));
+    let (step, _message) = step_and_message(&scenario.outcome);
+    let reason = reason_of(scenario);
+
+    let mut rows = Vec::new();
+    if let Some(citation) = scenario.citation() {
+        rows.push(("document", citation.to_string()));
+    }
     if matches!(scenario.outcome, Outcome::Failed { .. }) {
-        // Of several offenders, each keeps its location.
+        let expected = step.split_once(' ').map_or(step, |(_keyword, text)| text);
+        // A single location has its own row. Of several offenders, each keeps its location.
         let seen = match scenario.lines().collect::<Vec<_>>()[..] {
             [place] => reason.strip_suffix(&format!(", at {place}")).unwrap_or(reason),
             _ => reason,
         };
-        rows.extend([
-            ("expected", step.split_once(' ').map_or(step, |(_keyword, text)| text).to_owned()),
-            ("seen", seen.to_owned()),
-        ]);
+        rows.push(("expected", expected.to_owned()));
+        rows.push(("seen", seen.to_owned()));
     } else {
-        rows.extend([("step", step.to_owned()), ("because", reason.to_owned())]);
+        rows.push(("step", step.to_owned()));
+        rows.push(("because", reason.to_owned()));
     }
+
     rows.extend(step_lines(scenario).map(|line| ("feature", line)));
     rows.extend(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
-    rows.extend(
-        scenario.causes().map(|cause| ("cause", format!("{}: {}", cause.label(), cause.text))),
-    );
+    for cause in scenario.causes() {
+        rows.push(("cause", format!("{}: {}", cause.label(), cause.text)));
+    }
     rows.extend(scenario.lines().map(|place| ("manifest", place.to_string())));
-    let changes = scenario
-        .errors()
-        .flat_map(Finding::notes)
-        .filter(|(name, _)| matches!(*name, "fix" | "caution" | "values"));
-    rows.extend(changes.map(|(name, text)| (name, text.to_owned())));
+    for (name, text) in scenario.errors().flat_map(Finding::notes) {
+        if matches!(name, "fix" | "caution" | "values") {
+            rows.push((name, text.to_owned()));
+        }
+    }
+
     rows.retain(|(_, text)| !text.is_empty());
-    rows.into_iter()
-        .map(|(name, text)| {
-            (
-                name,
-                if name == "values" {
-                    text
-                } else {
-                    text.lines().map(shortened).collect::<Vec<_>>().join("\n")
-                },
-            )
-        })
-        .collect()
+    for (name, text) in &mut rows {
+        if *name != "values" {
+            *text = text.lines().map(shortened).collect::<Vec<_>>().join("\n");
+        }
+    }
+    rows
 }
 
-/// Where the step stands that ended the scenario, if it has an inner step or left no verdict.
+/// Returns the locations of the step that ended the scenario, if that step has an inner step or
+/// left no verdict.
 pub(super) fn step_lines(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
     let is_needed =
         scenario.step_lines.len() > 1 || matches!(scenario.outcome, Outcome::Broken { .. });
-    let lines = scenario.step_lines.iter().filter(move |_| is_needed);
-    lines.map(|line| format!("{}:{}: {}", nearby(&line.place.file), line.place.line, line.step()))
+    let lines = if is_needed { scenario.step_lines.as_slice() } else { &[] };
+    lines
+        .iter()
+        .map(|line| format!("{}:{}: {}", nearby(&line.place.file), line.place.line, line.step()))
 }
 
-/// A line without the middle of a long reply. Errors end with their reason.
+/// Cuts the middle out of a long line. The end stays, because errors end with their reason.
 pub(super) fn shortened(line: &str) -> String {
-    let (mut starts, is_long) =
-        (line.char_indices().map(|(at, _)| at), line.chars().count() > LONGEST_LINE);
-    match starts.nth(KEPT).zip(starts.nth_back(KEPT)).filter(|_| is_long) {
-        Some((head, tail)) => {
-            format!("{} … (whole text in the evidence) … {}", &line[..head], &line[tail..])
-        }
-        None => line.to_owned(),
+    if line.chars().count() <= LONGEST_LINE {
+        return line.to_owned();
     }
+
+    let offsets: Vec<usize> = line.char_indices().map(|(offset, _)| offset).collect();
+    let head = &line[..offsets[KEPT]];
+    let tail = &line[offsets[offsets.len() - 1 - KEPT]..];
+    format!("{head} … (whole text in the evidence) … {tail}")
 }

@@ -1,4 +1,4 @@
-//! The findings of a comparison that only its whole report shows.
+//! Renders the findings of a comparison that only the verbose report shows.
 
 use crate::{
     report::{
@@ -14,8 +14,8 @@ pub(super) fn findings_at(changes: &Changes, indices: &[usize]) -> Vec<Reported>
     indices.iter().map(|index| changes.findings[*index].clone()).collect()
 }
 
-/// All findings that are not `shown`. Their numbers follow those of the shown ones, which so stay
-/// as in the terminal.
+/// Renders all findings that are not `shown`. They are numbered after the shown ones, so that those
+/// keep the numbers they have in the terminal.
 pub(super) fn text(changes: &Changes, shown: &[usize], style: &Style) -> String {
     let left_out = (0..changes.findings.len()).filter(|index| !shown.contains(index));
     let (old, new): (Vec<usize>, Vec<usize>) = left_out.partition(|index| changes.is_old(*index));

@@ -1,5 +1,5 @@
-//! What a change does to what a Redis keeps: for the terminal, as a comment on a merge request, and
-//! for programs.
+//! Renders the result of `gate`, which compares two versions of the manifests: as text for the
+//! terminal, as a Markdown comment on a merge request, and as JSON.
 
 mod left_out;
 mod overview;
@@ -28,60 +28,60 @@ use std::{
 pub(super) use tables::turned;
 use tables::{Row, Table, breaks_many, is_unchanged, is_untested};
 
-/// By this line a comment is found again, so that the next run replaces it.
-const MARK: &str = "<!-- redis-conformance gate -->";
+/// Marks the comment, so that the next run can find and replace it.
+const COMMENT_MARKER: &str = "<!-- redis-conformance gate -->";
 
-const CHANGED: &str = "What changed for Redis";
+const CHANGES_HEADING: &str = "What changed for Redis";
 
-const RULES: &str = "What changed in the Rules";
+const RULES_HEADING: &str = "What changed in the Rules";
 
 const TO_ACCEPT: &str =
     "If this is intended, add to the config file (redis-conformance.yaml) in the same change:";
 
 /// GitHub refuses a comment of more than 65,536 characters.
 const LONGEST_COMMENT: usize = 60_000;
-/// What is left for the lines that accept a change, in a comment that is cut short.
+/// The extra space for the `accept` entries in a truncated comment.
 const LONGEST_ACCEPT: usize = 3000;
 /// Characters of a comment's heading.
 const LONGEST_HEADING: usize = 300;
 
-/// So many columns are for events; a longer list has a line of its own.
-const WIDEST: usize = 40;
+/// The maximum width of the column of events. A longer list gets its own line.
+const MAX_LABEL_WIDTH: usize = 40;
 /// More entries of `accept` than this take one line each.
 const MOST_BLOCKS: usize = 2;
-/// A longer list of them would hide the result.
+/// The most entries of `accept` that are shown in full. More would hide the result.
 const MOST_ENTRIES: usize = 8;
-/// So many rules are named of the findings that the base has too.
+/// The most rule ids to name for the findings that the base has too.
 const MOST_IDS: usize = 3;
 
-/// The two versions, and how a reader compares them again.
+/// The result of comparing two versions, and the command that repeats the comparison.
 #[derive(Clone, Debug, Default)]
 pub struct Compared {
-    /// Name and commit of what is there.
+    /// The name and commit of the version before the change.
     pub base: String,
-    /// The same of what is to come.
+    /// The name and commit of the version with the change.
     pub head: String,
     /// The command line.
     pub command: String,
-    /// Nothing bad may pass.
+    /// Whether every bad result fails the gate, even if it is not new.
     pub strict: bool,
     /// The folder from which paths are given, relative to the top of the repository.
     pub folder: PathBuf,
-    /// What came out.
+    /// The differences between the two versions.
     pub changes: Changes,
 }
 
-/// An edited Rule, a new one that is violated, and what neither side could test pass the gate
-/// without a green heading.
+/// Whether a passing gate gets a green heading. It does not if a Rule was edited, a new Rule is
+/// violated, or neither version could be tested for something.
 pub(super) fn is_green(changes: &Changes) -> bool {
-    let needs_a_look = |change: &Change| match change.after {
+    let needs_review = |change: &Change| match change.after {
         Some(Found::Standing(Standing::Violated)) => change.turn != Turn::AsBad,
         Some(Found::Standing(standing)) => standing != Standing::Holds,
         _ => false,
     };
     !changes.is_partial
         && changes.edited_rules().is_empty()
-        && !changes.changes.iter().any(needs_a_look)
+        && !changes.changes.iter().any(needs_review)
 }
 
 fn paint(turn: Turn) -> Paint {
@@ -93,41 +93,48 @@ fn paint(turn: Turn) -> Paint {
     }
 }
 
-/// The indices of the findings that reports for people show. Those of scenarios are left out where
-/// they repeat a cause.
+/// Returns the indices of the findings that human-readable reports show. A scenario's finding is
+/// left out if it repeats a cause.
 fn shown_findings(compared: &Compared) -> Vec<usize> {
     let changes = &compared.changes;
     let in_tables: BTreeSet<usize> =
         changes.changes.iter().flat_map(|change| change.findings.iter().copied()).collect();
-    let line =
-        |finding: &Finding| finding.place.as_ref().map(|place| (place.file.clone(), place.line));
 
     let mut shown: Vec<usize> = Vec::new();
     for index in changes.findings_to_show(compared.strict) {
-        let Reported { finding, system, .. } = &changes.findings[index];
-        let mut guarantees = changes
-            .changes
-            .iter()
-            .filter(|change| change.system == *system && change.is_of_guarantee())
-            .peekable();
-        let is_of_scenario = guarantees.peek().is_some()
-            && !in_tables.contains(&index)
-            && finding.accepted.is_none();
-        let mut earlier = shown.iter().map(|index| &changes.findings[*index].finding);
-        let is_repeated = if guarantees.any(|change| change.subject == finding.id) {
-            breaks_many(changes, system) && earlier.any(|other| other.severity == Severity::Error)
-        } else {
-            earlier.any(|other| {
-                other.id == finding.id
-                    && other.subject == finding.subject
-                    && line(other) == line(finding)
-            })
-        };
-        if !(is_of_scenario && is_repeated) {
+        let reported = &changes.findings[index];
+        let must_be_shown = in_tables.contains(&index) || reported.finding.accepted.is_some();
+        if must_be_shown || !repeats_a_cause(changes, reported, &shown) {
             shown.push(index);
         }
     }
     shown
+}
+
+/// Whether a scenario's finding adds nothing to the findings that are already `shown`.
+fn repeats_a_cause(changes: &Changes, reported: &Reported, shown: &[usize]) -> bool {
+    let Reported { finding, system, .. } = reported;
+    let guarantees: Vec<&Change> = changes
+        .changes
+        .iter()
+        .filter(|change| change.system == *system && change.is_of_guarantee())
+        .collect();
+    if guarantees.is_empty() {
+        return false;
+    }
+
+    let mut earlier = shown.iter().map(|index| &changes.findings[*index].finding);
+    if guarantees.iter().any(|change| change.subject == finding.id) {
+        breaks_many(changes, system) && earlier.any(|other| other.severity == Severity::Error)
+    } else {
+        earlier.any(|other| is_same_finding(other, finding))
+    }
+}
+
+fn is_same_finding(one: &Finding, other: &Finding) -> bool {
+    let location =
+        |finding: &Finding| finding.place.as_ref().map(|place| (place.file.clone(), place.line));
+    one.id == other.id && one.subject == other.subject && location(one) == location(other)
 }
 
 /// The findings that have a number in the terminal, in their order.
@@ -138,45 +145,54 @@ pub(super) fn numbered_findings(compared: &Compared) -> Vec<Reported> {
 /// The line that counts the findings which the base has too; `None` if all are shown.
 fn old_findings(Compared { changes, strict, .. }: &Compared) -> Option<String> {
     let shown = changes.findings_to_show(*strict);
-    let old = changes
-        .findings
-        .iter()
-        .enumerate()
-        .filter(|(index, _)| shown.binary_search(index).is_err());
-    let ids: Vec<&str> = old.map(|(_, reported)| reported.finding.id.as_str()).collect();
-    let (count, ids) = (ids.len(), ids.into_iter().collect::<BTreeSet<_>>());
-    let named: Vec<&str> =
-        ids.iter().copied().take(MOST_IDS).chain((ids.len() > MOST_IDS).then_some("…")).collect();
-    (count > 0).then(|| {
-        format!(
-            "As before the change: {} ({}). The JSON report has the details.",
-            plural(count, "finding"),
-            named.join(", ")
-        )
-    })
+    let mut count: usize = 0;
+    let mut ids = BTreeSet::new();
+    for (index, reported) in changes.findings.iter().enumerate() {
+        if shown.binary_search(&index).is_err() {
+            count += 1;
+            ids.insert(reported.finding.id.as_str());
+        }
+    }
+    if count == 0 {
+        return None;
+    }
+
+    let mut named: Vec<&str> = ids.iter().copied().take(MOST_IDS).collect();
+    if ids.len() > MOST_IDS {
+        named.push("…");
+    }
+    Some(format!(
+        "As before the change: {} ({}). The JSON report has the details.",
+        plural(count, "finding"),
+        named.join(", ")
+    ))
 }
 
-/// The entries of `accept` that let the change pass.
+/// Returns the entries of `accept` that let the change pass.
 fn accept_entries(compared: &Compared) -> Vec<String> {
-    let scalar = |text: &str| {
-        let is_plain = text.starts_with(char::is_alphabetic)
-            && text.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
-        if is_plain { text.to_owned() } else { fenced(&json!(text).to_string()) }
-    };
-
-    let all = compared.changes.to_accept(compared.strict);
+    let to_accept = compared.changes.to_accept(compared.strict);
     let mut entries = Vec::new();
-    for (id, path) in &all {
-        let mut fields = vec![format!("finding: {}", scalar(id))];
-        fields.extend(path.map(|path| format!("path: {}", scalar(path))));
+    for (id, path) in &to_accept {
+        let mut fields = vec![format!("finding: {}", yaml_scalar(id))];
+        if let Some(path) = path {
+            fields.push(format!("path: {}", yaml_scalar(path)));
+        }
         fields.push("reason: say why this is safe".into());
-        entries.push(if all.len() > MOST_BLOCKS {
+
+        entries.push(if to_accept.len() > MOST_BLOCKS {
             format!("{{{}}}", fields.join(", "))
         } else {
             fields.join("\n    ")
         });
     }
     entries
+}
+
+/// Quotes `text` for YAML, unless it is a simple name or path.
+fn yaml_scalar(text: &str) -> String {
+    let is_plain = text.starts_with(char::is_alphabetic)
+        && text.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
+    if is_plain { text.to_owned() } else { fenced(&json!(text).to_string()) }
 }
 
 fn accept_block(entries: &[String]) -> String {
@@ -221,93 +237,120 @@ pub(super) fn headlines(compared: &Compared) -> Vec<String> {
         .collect()
 }
 
-/// For the terminal: what differs, and the verdict as the last line.
+/// Renders the differences for the terminal, with the verdict as the last line.
 pub(super) fn text(compared: &Compared, style: &Style) -> String {
     text_with(compared, Detail::Usual, style)
 }
 
-/// The same with every reason, finding and entry of `accept`.
+/// Renders the text report with every reason, finding and entry of `accept`.
 pub(super) fn whole_text(compared: &Compared) -> String {
     text_with(compared, Detail::Verbose, &Style::PLAIN)
 }
 
 fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
-    let mut out = String::new();
     let changes = &compared.changes;
-    let Changes { changed, remarks, .. } = changes;
     let shown = shown_findings(compared);
     let findings = findings_at(changes, &shown);
     let numbers = shared::numbers(&findings);
-    out.extend(changed.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, CHANGED))));
-    out.extend(changed.iter().map(|line| format!("  {}\n", harmless(line))));
-    out.extend(changes.rules.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, RULES))));
-    for (heading, diff) in rule_edits::listed(&changes.rules) {
-        let _ = writeln!(out, "  {}", harmless(&heading));
-        out.extend(diff.iter().map(|line| format!("    {}\n", harmless(line))));
-    }
+
+    let mut out = String::new();
+    write_edits(&mut out, changes, style);
     for table in Table::all(changes, &shown, &numbers, detail) {
-        let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&table.title())));
-        let width = table
-            .rows
-            .iter()
-            .map(|row| row.what.chars().count())
-            .filter(|width| *width <= WIDEST)
-            .max()
-            .unwrap_or(0);
-        for row in table.rows {
-            let why = match row.why.as_str() {
-                "" => String::new(),
-                why if row.findings.is_empty() => format!(": {why}"),
-                references => format!(" {references}"),
-            };
-            let words = harmless(&format!("{}{why}", row.words)).replace('\n', "\n    ");
-            // What is long has a line of its own.
-            let gap = if row.what.chars().count() > width { "\n    " } else { "  " };
-            let _ = writeln!(
-                out,
-                "  {:width$}{gap}{}",
-                harmless(&row.what),
-                style.paint(paint(row.turn), words)
-            );
-        }
-        for line in table.unchanged {
-            let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, harmless(&line)));
-        }
+        write_table(&mut out, &table, style);
     }
+
     out.push_str(&diagnostic::all(&without_repeated_excerpts(findings), style));
     if detail == Detail::Verbose {
         out.push_str(&left_out::text(changes, &shown, style));
-    } else {
-        out.extend(
-            old_findings(compared)
-                .map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))),
-        );
+    } else if let Some(line) = old_findings(compared) {
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, harmless(&line)));
     }
-    out.extend(overview::coverage(changes).iter().map(|line| format!("\n{}\n", harmless(line))));
-    let has_finding = |reason: &String| {
-        changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text))
-    };
-    for reason in changes.undecided.iter().filter(|reason| !has_finding(reason)) {
-        let _ = writeln!(out, "\n{} {}", style.paint(Paint::Odd, "not tested:"), harmless(reason));
+
+    write_notes(&mut out, changes, style);
+    out.push_str(&accept_text(compared, detail));
+    write_verdict(&mut out, compared, style);
+    inert(&out)
+}
+
+/// Writes the edits to the manifests and to the Rules.
+fn write_edits(out: &mut String, changes: &Changes, style: &Style) {
+    if !changes.changed.is_empty() {
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, CHANGES_HEADING));
     }
-    if !remarks.is_empty() {
+    for line in &changes.changed {
+        let _ = writeln!(out, "  {}", harmless(line));
+    }
+
+    if !changes.rules.is_empty() {
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, RULES_HEADING));
+    }
+    for (heading, diff) in rule_edits::listed(&changes.rules) {
+        let _ = writeln!(out, "  {}", harmless(&heading));
+        for line in &diff {
+            let _ = writeln!(out, "    {}", harmless(line));
+        }
+    }
+}
+
+fn write_table(out: &mut String, table: &Table, style: &Style) {
+    let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&table.title())));
+
+    let width = table
+        .rows
+        .iter()
+        .map(|row| row.what.chars().count())
+        .filter(|width| *width <= MAX_LABEL_WIDTH)
+        .max()
+        .unwrap_or(0);
+    for row in &table.rows {
+        let why = match row.why.as_str() {
+            "" => String::new(),
+            why if row.findings.is_empty() => format!(": {why}"),
+            references => format!(" {references}"),
+        };
+        let words = harmless(&format!("{}{why}", row.words)).replace('\n', "\n    ");
+        let result = style.paint(paint(row.turn), words);
+        // A long label gets its own line.
+        let gap = if row.what.chars().count() > width { "\n    " } else { "  " };
+        let _ = writeln!(out, "  {:width$}{gap}{result}", harmless(&row.what));
+    }
+
+    for line in &table.unchanged {
+        let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, harmless(line)));
+    }
+}
+
+/// Writes what did not run, what could not be tested, and the remarks.
+fn write_notes(out: &mut String, changes: &Changes, style: &Style) {
+    for line in overview::coverage(changes) {
+        let _ = writeln!(out, "\n{}", harmless(&line));
+    }
+
+    for reason in &changes.undecided {
+        let has_finding =
+            changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text));
+        if !has_finding {
+            let label = style.paint(Paint::Odd, "not tested:");
+            let _ = writeln!(out, "\n{label} {}", harmless(reason));
+        }
+    }
+
+    if !changes.remarks.is_empty() {
         let _ = writeln!(out, "\nRemarks");
-        for remark in remarks {
+        for remark in &changes.remarks {
             let _ = writeln!(out, "  {}", harmless(remark).replace('\n', "\n    "));
         }
     }
-    out.push_str(&accept_text(compared, detail));
-    let ending = changes.exit(compared.strict);
-    let paint = super::terminal::paint_of(ending.exit, is_green(changes));
+}
+
+fn write_verdict(out: &mut String, compared: &Compared, style: &Style) {
     let _ =
         writeln!(out, "\n{} compared with {}", harmless(&compared.head), harmless(&compared.base));
-    let _ = writeln!(
-        out,
-        "{}",
-        Ending { reason: harmless(&ending.reason), ..ending }
-            .line(|words| style.paint(paint, words))
-    );
-    inert(&out)
+
+    let ending = compared.changes.exit(compared.strict);
+    let paint = super::terminal::paint_of(ending.exit, is_green(&compared.changes));
+    let ending = Ending { reason: harmless(&ending.reason), ..ending };
+    let _ = writeln!(out, "{}", ending.line(|words| style.paint(paint, words)));
 }
 
 fn without_repeated_excerpts(mut findings: Vec<Reported>) -> Vec<Reported> {
@@ -320,7 +363,7 @@ fn without_repeated_excerpts(mut findings: Vec<Reported>) -> Vec<Reported> {
     findings
 }
 
-/// For a comment on a merge request: one table of what differs.
+/// Renders a comment for a merge request, with one table of the differences.
 pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
     let ending = changes.exit(compared.strict);
@@ -330,80 +373,19 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         _ => "⚠️",
     };
     let heading = Style::cut(&overview::heading(changes, &ending), LONGEST_HEADING);
-    let mut out = format!("{MARK}\n### {sign} Redis: {}\n", plain(&heading));
-    let Changes { changed, remarks, .. } = changes;
-    out.extend(changed.first().map(|_| format!("\n**{CHANGED}**\n\n")));
-    out.extend(changed.iter().map(|line| format!("* {}\n", plain(line))));
-    out.extend(changes.rules.first().map(|_| format!("\n**{RULES}**\n\n")));
-    for (heading, diff) in rule_edits::listed(&changes.rules) {
-        let _ = writeln!(out, "* {}", plain(&heading));
-        let diff: Vec<String> = diff.iter().map(|line| fenced(line)).collect();
-        out.extend(diff.first().map(|_| format!("  ```diff\n  {}\n  ```\n", diff.join("\n  "))));
-    }
+    let mut out = format!("{COMMENT_MARKER}\n### {sign} Redis: {}\n", plain(&heading));
+
+    write_markdown_edits(&mut out, changes);
     if changes.error.is_some() {
         let extent = if changes.changes.is_empty() { "not tested" } else { "tested only in part" };
         let _ = writeln!(out, "\nThe change was {extent}: {}", plain(&ending.reason));
     }
-    for Reported { finding, .. } in &changes.findings {
-        if let Some(reason) = &finding.accepted {
-            let _ = writeln!(
-                out,
-                "\n**Accepted** for {}: {}, because: {}",
-                plain(&finding.subject),
-                plain(&finding.id),
-                plain(reason)
-            );
-        }
-    }
-    let shown = shown_findings(compared);
-    let findings = findings_at(changes, &shown);
-    let numbers = shared::numbers(&findings);
-    out.push_str(&markdown_table(
-        &Table::all(changes, &shown, &numbers, Detail::Usual),
-        &findings,
-        &numbers,
-    ));
-    if !shown.is_empty() {
-        out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
-        out.extend(
-            shared::group(&findings)
-                .iter()
-                .zip(1..)
-                .map(|(fault, number)| markdown_finding(fault, number)),
-        );
-        out.push_str("\n</details>\n");
-    }
-    out.extend(old_findings(compared).map(|line| format!("\n{}\n", plain(&line))));
-    let all_same = changes.changes.iter().filter(|change| is_unchanged(changes, change));
-    let untested = all_same.clone().filter(|change| is_untested(change)).count();
-    if untested > 0 {
-        let _ = writeln!(out, "\nNot tested, as before: {}.", plural(untested, "guarantee"));
-    }
-    let same = all_same.count() - untested;
-    if same > 0 {
-        let _ = writeln!(
-            out,
-            "\nAs good as before: {same} {}.",
-            if same == 1 { "other result" } else { "other results" }
-        );
-    }
-    out.extend(overview::coverage(changes).iter().map(|line| format!("\n{}\n", plain(line))));
-    for reason in &changes.undecided {
-        let _ = writeln!(out, "\nNot decided: {}", plain(reason));
-    }
-    if !remarks.is_empty() {
-        out.push_str("\n<details><summary>Remarks</summary>\n\n");
-        remarks.iter().for_each(|remark| {
-            let _ = writeln!(out, "* {}", plain(remark));
-        });
-        out.push_str("\n</details>\n");
-    }
-    if out.len() > LONGEST_COMMENT {
-        out.truncate(out[..out.floor_char_boundary(LONGEST_COMMENT)].rfind('\n').unwrap_or(0));
-        let is_open = out.matches("\n<details>").count() > out.matches("\n</details>").count();
-        out.push_str(if is_open { "\n\n</details>\n" } else { "\n" });
-        out.push_str("\nThis comment is cut short. The log of the job has the whole report.\n");
-    }
+    write_markdown_accepted(&mut out, changes);
+    write_markdown_results(&mut out, compared);
+    write_markdown_unchanged(&mut out, changes);
+    write_markdown_notes(&mut out, changes);
+    truncate_comment(&mut out);
+
     let accept = accept_markdown(compared);
     if out.len() + accept.len() < LONGEST_COMMENT + LONGEST_ACCEPT {
         out.push_str(&accept);
@@ -416,6 +398,109 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         fenced(&compared.command)
     );
     out
+}
+
+/// Writes the edits to the manifests and to the Rules.
+fn write_markdown_edits(out: &mut String, changes: &Changes) {
+    if !changes.changed.is_empty() {
+        let _ = writeln!(out, "\n**{CHANGES_HEADING}**\n");
+    }
+    for line in &changes.changed {
+        let _ = writeln!(out, "* {}", plain(line));
+    }
+
+    if !changes.rules.is_empty() {
+        let _ = writeln!(out, "\n**{RULES_HEADING}**\n");
+    }
+    for (heading, diff) in rule_edits::listed(&changes.rules) {
+        let _ = writeln!(out, "* {}", plain(&heading));
+        if !diff.is_empty() {
+            let lines: Vec<String> = diff.iter().map(|line| fenced(line)).collect();
+            let _ = writeln!(out, "  ```diff\n  {}\n  ```", lines.join("\n  "));
+        }
+    }
+}
+
+fn write_markdown_accepted(out: &mut String, changes: &Changes) {
+    for Reported { finding, .. } in &changes.findings {
+        if let Some(reason) = &finding.accepted {
+            let _ = writeln!(
+                out,
+                "\n**Accepted** for {}: {}, because: {}",
+                plain(&finding.subject),
+                plain(&finding.id),
+                plain(reason)
+            );
+        }
+    }
+}
+
+/// Writes the table of differences and the findings that explain them.
+fn write_markdown_results(out: &mut String, compared: &Compared) {
+    let shown = shown_findings(compared);
+    let findings = findings_at(&compared.changes, &shown);
+    let numbers = shared::numbers(&findings);
+    let tables = Table::all(&compared.changes, &shown, &numbers, Detail::Usual);
+    out.push_str(&markdown_table(&tables, &findings, &numbers));
+
+    if !shown.is_empty() {
+        out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
+        for (fault, number) in shared::group(&findings).iter().zip(1..) {
+            out.push_str(&markdown_finding(fault, number));
+        }
+        out.push_str("\n</details>\n");
+    }
+    if let Some(line) = old_findings(compared) {
+        let _ = writeln!(out, "\n{}", plain(&line));
+    }
+}
+
+/// Writes how many results are the same as before.
+fn write_markdown_unchanged(out: &mut String, changes: &Changes) {
+    let unchanged = changes.changes.iter().filter(|change| is_unchanged(changes, change));
+    let untested = unchanged.clone().filter(|change| is_untested(change)).count();
+    if untested > 0 {
+        let _ = writeln!(out, "\nNot tested, as before: {}.", plural(untested, "guarantee"));
+    }
+
+    let same = unchanged.count() - untested;
+    if same > 0 {
+        let noun = if same == 1 { "other result" } else { "other results" };
+        let _ = writeln!(out, "\nAs good as before: {same} {noun}.");
+    }
+}
+
+/// Writes what did not run, what could not be decided, and the remarks.
+fn write_markdown_notes(out: &mut String, changes: &Changes) {
+    for line in overview::coverage(changes) {
+        let _ = writeln!(out, "\n{}", plain(&line));
+    }
+    for reason in &changes.undecided {
+        let _ = writeln!(out, "\nNot decided: {}", plain(reason));
+    }
+
+    if !changes.remarks.is_empty() {
+        out.push_str("\n<details><summary>Remarks</summary>\n\n");
+        for remark in &changes.remarks {
+            let _ = writeln!(out, "* {}", plain(remark));
+        }
+        out.push_str("\n</details>\n");
+    }
+}
+
+/// Cuts an overlong comment at the end of a line, and closes an open `<details>` element.
+fn truncate_comment(out: &mut String) {
+    if out.len() <= LONGEST_COMMENT {
+        return;
+    }
+
+    let limit = out.floor_char_boundary(LONGEST_COMMENT);
+    let last_line_end = out[..limit].rfind('\n').unwrap_or(0);
+    out.truncate(last_line_end);
+
+    let is_open = out.matches("\n<details>").count() > out.matches("\n</details>").count();
+    out.push_str(if is_open { "\n\n</details>\n" } else { "\n" });
+    out.push_str("\nThis comment is cut short. The log of the job has the whole report.\n");
 }
 
 fn markdown_table(tables: &[Table], findings: &[Reported], numbers: &Numbers) -> String {
@@ -484,7 +569,7 @@ fn markdown_finding(fault: &Shared<'_>, number: usize) -> String {
     out + "\n"
 }
 
-/// For programs.
+/// Renders the comparison as JSON.
 pub(super) fn json(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
     let Changes { changed, remarks, .. } = changes;
@@ -512,8 +597,8 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
     format!("{report:#}\n")
 }
 
-/// Text that stays text in Markdown, in a table too: it makes no link, no markup, and calls nobody
-/// by `@name`.
+/// Escapes text for Markdown, also inside a table, so that it creates no link, markup or `@name`
+/// mention.
 fn plain(text: &str) -> String {
     let mut safe = String::new();
     for letter in harmless(text).chars() {
@@ -522,21 +607,25 @@ fn plain(text: &str) -> String {
             '|' | '*' | '_' | '`' | '<' | '>' | '\\' | '[' | ']' | '~' | '&' | '!' => {
                 safe.extend(['\\', letter]);
             }
-            // A word joiner: nothing is seen of it.
+            // U+2060 is the invisible word joiner.
             '@' | '#' => safe.extend([letter, '\u{2060}']),
             letter => safe.push(letter),
         }
     }
-    let is_link = |at: usize| {
-        safe.get(at.saturating_sub(3)..at).is_some_and(|before| before.eq_ignore_ascii_case("www"))
-    };
-    let broken = safe.char_indices().flat_map(|(at, letter)| {
-        (letter == '.' && is_link(at)).then_some('\u{2060}').into_iter().chain([letter])
-    });
-    broken.collect::<String>().replace("://", ":\u{2060}//")
+
+    // A word joiner also keeps `www.` and `://` from starting a link.
+    let mut unlinked = String::new();
+    for (at, letter) in safe.char_indices() {
+        let preceding = safe.get(at.saturating_sub(3)..at);
+        if letter == '.' && preceding.is_some_and(|text| text.eq_ignore_ascii_case("www")) {
+            unlinked.push('\u{2060}');
+        }
+        unlinked.push(letter);
+    }
+    unlinked.replace("://", ":\u{2060}//")
 }
 
-/// A command within a fence, which it cannot end.
+/// Makes text safe inside a code fence: it becomes one line that cannot close the fence.
 fn fenced(command: &str) -> String {
     harmless(command).replace('\n', " ").replace("```", "'''")
 }
@@ -735,7 +824,7 @@ violated (exit 1): worse than before: StatefulSet shop/redis
         let text = markdown(&compared(), &Style::PLAIN);
         assert!(
             text.starts_with(&format!(
-                "{MARK}\n### ❌ Redis: worse than before: StatefulSet shop/redis loses writes \
+                "{COMMENT_MARKER}\n### ❌ Redis: worse than before: StatefulSet shop/redis loses writes \
                  (pod deleted)\n"
             )),
             "{text}"

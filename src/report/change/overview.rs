@@ -1,4 +1,5 @@
-//! The sentences about a comparison as a whole: the heading of its comment, and what did not run.
+//! Writes the sentences about a comparison as a whole: the heading of its comment, and the list of
+//! tests that did not run.
 
 use super::tables::{folder_list, turned, what};
 use crate::{
@@ -12,18 +13,19 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names the first guarantee that the change breaks, or else its harm. What was as bad before is
-/// left to the table.
+/// Returns the heading. It names the first guarantee that the change breaks, or else an event that
+/// got worse. Results that were already bad appear only in the table.
 pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
     let (guarantees, events): (Vec<&Change>, Vec<&Change>) =
         changes.turned(&[Turn::Worse]).partition(|change| change.is_of_guarantee());
-    let tried = guarantees.iter().find(|change| !changes.is_blocked(change));
-    let worse = if let Some(first) = tried.or(guarantees.first()) {
-        what(changes, first)
-            + &more(guarantees.len() - 1, &plural(guarantees.len() - 1, "more guarantee"))
+    let first_unblocked = guarantees.iter().find(|change| !changes.is_blocked(change));
+    let worse = if let Some(first) = first_unblocked.or(guarantees.first()) {
+        let others = guarantees.len() - 1;
+        what(changes, first) + &and_more(others, &plural(others, "more guarantee"))
     } else if let Some(first) = events.iter().min_by_key(|change| !change.fate_got_worse()) {
-        let others = events.iter().map(|change| &change.subject).collect::<BTreeSet<_>>().len() - 1;
-        harm(changes, first) + &more(others, &format!("{others} more Redis"))
+        let subjects: BTreeSet<_> = events.iter().map(|change| &change.subject).collect();
+        let others = subjects.len() - 1;
+        harm(changes, first) + &and_more(others, &format!("{others} more Redis"))
     } else if ending.exit == Exit::Conformant && has_only_old_faults(changes) {
         return "nothing got worse".into();
     } else {
@@ -37,7 +39,7 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
     }
 }
 
-fn more(count: usize, words: &str) -> String {
+fn and_more(count: usize, words: &str) -> String {
     if count == 0 { String::new() } else { format!(" (and {words})") }
 }
 
@@ -48,6 +50,7 @@ fn has_only_old_faults(changes: &Changes) -> bool {
         && changes.edited_rules().is_empty()
 }
 
+/// Describes how an event got worse for a Redis.
 fn harm(changes: &Changes, change: &Change) -> String {
     let redis = changes.worded(&change.system, &change.subject);
     let event = what(changes, change);
@@ -66,7 +69,7 @@ fn harm(changes: &Changes, change: &Change) -> String {
     }
 }
 
-/// A sentence for each shared run, and one for all that an early end left out.
+/// Returns a sentence for each shared run, and one for all tests that an early end skipped.
 pub(super) fn coverage(changes: &Changes) -> Vec<String> {
     let mut lines = Vec::new();
     for (leader, followers) in &changes.shared {
@@ -76,11 +79,11 @@ pub(super) fn coverage(changes: &Changes) -> Vec<String> {
         ));
     }
 
-    let mut left = Vec::new();
+    let mut skipped = Vec::new();
     let mut by_events = BTreeMap::<_, Vec<&String>>::new();
     for not_run in &changes.not_run {
         if not_run.events.is_empty() {
-            left.push(format!(
+            skipped.push(format!(
                 "some or all scenarios of {} in {}",
                 not_run.guarantees.join(", "),
                 not_run.system
@@ -89,14 +92,14 @@ pub(super) fn coverage(changes: &Changes) -> Vec<String> {
             by_events.entry(not_run.events.join(", ")).or_default().push(&not_run.system);
         }
     }
-    left.extend(
+    skipped.extend(
         by_events
             .into_iter()
             .map(|(events, systems)| format!("the events ({events}) in {}", folder_list(systems))),
     );
-    if !left.is_empty() {
+    if !skipped.is_empty() {
         let why = if changes.error.is_some() { "the gate ended early" } else { "of --fail-fast" };
-        lines.push(format!("Not run, because {why}: {}.", left.join("; ")));
+        lines.push(format!("Not run, because {why}: {}.", skipped.join("; ")));
     }
     lines
 }

@@ -1,4 +1,4 @@
-//! Arranges the results of a comparison, so that equal rows and equal tables stand once.
+//! Arranges the results of a comparison in tables. Equal rows are merged, and so are equal tables.
 
 use crate::{
     report::{
@@ -15,7 +15,7 @@ use crate::{
 };
 use std::path::Path;
 
-/// So many unchanged results are named.
+/// The most unchanged results to list by name. More are only counted.
 const MOST_NAMES: usize = 8;
 /// If more guarantees than this get worse, one edit is the likely cause, and only the first gives
 /// its reason.
@@ -23,20 +23,21 @@ const MOST_REASONS: usize = 3;
 
 /// The guarantees of a system, or the events of each Redis that has these results.
 pub(super) struct Table {
-    owners: Vec<Owner>,
+    owners: Vec<TableOwner>,
     pub(super) rows: Vec<Row>,
     /// The lines for the results that need no row.
     pub(super) unchanged: Vec<String>,
 }
 
+/// The system or the Redis whose results a table shows.
 #[derive(PartialEq)]
-struct Owner {
+struct TableOwner {
     /// `None` for guarantees.
     redis: Option<String>,
     system: String,
 }
 
-/// Events or guarantees that one reason treats alike.
+/// Events or guarantees that have the same result for the same reason.
 pub(super) struct Row {
     pub(super) what: String,
     pub(super) words: String,
@@ -61,14 +62,10 @@ impl Table {
                 own.into_iter().partition(|change| is_unchanged(changes, change));
             let mut rows = Vec::new();
             for change in &differing {
-                add_row(
-                    &mut rows,
-                    Row::of(changes, change, shown, numbers),
-                    changes,
-                    change,
-                    detail,
-                );
+                let row = Row::new(changes, change, shown, numbers);
+                add_row(&mut rows, row, changes, change, detail);
             }
+
             let is_one_result = owner.redis.is_some() && same.is_empty() && differing.len() > 1;
             if is_one_result && let [row] = rows.as_mut_slice() {
                 row.what = "every event".into();
@@ -123,7 +120,7 @@ pub(super) fn folder_list<'n>(names: impl IntoIterator<Item = &'n String>) -> St
 }
 
 impl Row {
-    fn of(all: &Changes, change: &Change, shown: &[usize], numbers: &Numbers) -> Self {
+    fn new(all: &Changes, change: &Change, shown: &[usize], numbers: &Numbers) -> Self {
         let mut findings: Vec<usize> =
             change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
         if change.turn == Turn::Unknown && !change.is_loss() {
@@ -158,6 +155,7 @@ pub(super) fn breaks_many(changes: &Changes, system: &str) -> bool {
         > MOST_REASONS
 }
 
+/// Adds a row, or merges it into an existing row with the same result and reason.
 fn add_row(rows: &mut Vec<Row>, mut row: Row, changes: &Changes, change: &Change, detail: Detail) {
     let position =
         |row: &Row| rows.iter().position(|known| known.words == row.words && known.why == row.why);
@@ -179,24 +177,24 @@ fn add_row(rows: &mut Vec<Row>, mut row: Row, changes: &Changes, change: &Change
     }
 }
 
-fn by_owner(changes: &Changes) -> Vec<(Owner, Vec<&Change>)> {
-    let mut all: Vec<(Owner, Vec<&Change>)> = Vec::new();
+fn by_owner(changes: &Changes) -> Vec<(TableOwner, Vec<&Change>)> {
+    let mut groups: Vec<(TableOwner, Vec<&Change>)> = Vec::new();
     for change in &changes.changes {
         let redis = match change.subject.as_str() {
             _ if change.is_of_guarantee() => None,
             "" => Some("Redis".to_owned()),
             subject => Some(changes.worded(&change.system, subject)),
         };
-        let owner = Owner { redis, system: change.system.clone() };
-        match all.iter_mut().find(|(known, _)| *known == owner) {
-            Some((_, own)) => own.push(change),
-            None => all.push((owner, vec![change])),
+        let owner = TableOwner { redis, system: change.system.clone() };
+        match groups.iter_mut().find(|(known, _)| *known == owner) {
+            Some((_, members)) => members.push(change),
+            None => groups.push((owner, vec![change])),
         }
     }
-    all
+    groups
 }
 
-/// An event, or the id and the sentence of a guarantee.
+/// Returns the label of a row: the event, or the id and text of the guarantee.
 pub(super) fn what(all: &Changes, change: &Change) -> String {
     if change.is_of_guarantee() {
         format!("{} {}", change.subject, change.what)
@@ -205,61 +203,85 @@ pub(super) fn what(all: &Changes, change: &Change) -> String {
     }
 }
 
-/// `keeps all writes → LOSES writes`, or what it is beside its base.
+/// Describes how a result differs from that of the base: `keeps all writes → LOSES writes`.
 pub(in crate::report) fn turned(all: &Changes, change: &Change) -> String {
-    let is_failover =
-        Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
-    let label = |found: Option<Found>| match found {
-        Some(Found::Fate(Fate::Waits)) if is_failover => {
-            "waits for its master, then keeps all writes".into()
-        }
-        Some(found) => found.to_string(),
-        None => String::new(),
-    };
-    let (before, after) = (
-        label(change.before),
-        if all.is_blocked(change) { "BLOCKED".into() } else { label(change.after) },
-    );
+    let before = result_label(change, change.before);
+    let after =
+        if all.is_blocked(change) { "BLOCKED".into() } else { result_label(change, change.after) };
+
     match change.turn {
-        Turn::Unknown if change.is_loss() => "UNDECIDED".into(),
+        Turn::Worse => describe_worse(change, &before, after),
+        Turn::Unknown => describe_unknown(change, &before, after),
+        Turn::Better => transition(&before, after),
+
         Turn::Accepted if change.is_loss() => "ACCEPTED".into(),
-        Turn::Gone if change.is_of_guarantee() => "NO LONGER TESTED".into(),
         Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => {
             "ACCEPTED; no longer tested".into()
         }
-        Turn::Worse if change.is_of_guarantee() && change.before.is_none() => {
-            format!("{after} (new)")
-        }
-        Turn::Worse if change.is_of_guarantee() && !change.fate_got_worse() => {
-            format!("{after} in a new way")
-        }
-        Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
-        Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
         Turn::Accepted if change.after.is_none() => "ACCEPTED; no longer in the manifests".into(),
-        Turn::AsBad if change.fate_got_worse() => format!("{after}, depending on timing"),
         Turn::Accepted => format!("ACCEPTED; {after}"),
-        Turn::Unknown if change.after == Some(Found::Fate(Fate::NeverStarts)) => {
-            "not tested: NEVER STARTS".into()
-        }
-        Turn::Unknown
-            if before == after
-                && change.after != Some(Found::Fate(Fate::NotTried))
-                && !change.findings.is_empty() =>
-        {
-            "not tested".into()
-        }
-        Turn::Worse if !change.fate_got_worse() => format!("{after}, with a NEW ERROR"),
-        Turn::AsBad if !change.after.is_some_and(Found::is_bad) => "FAILS, as before".into(),
-        Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
+
+        Turn::Gone if change.is_of_guarantee() => "NO LONGER TESTED".into(),
         Turn::Gone => "no longer in the manifests; is its data still needed?".into(),
-        Turn::New | Turn::NewAndBad => format!("{after} (new)"),
+
+        Turn::AsBad if change.fate_got_worse() => format!("{after}, depending on timing"),
+        Turn::AsBad if !change.after.is_some_and(Found::is_bad) => "FAILS, as before".into(),
         Turn::AsBad => format!("{after}, as before"),
-        Turn::Unknown if change.before.is_none() => format!("{after} (new)"),
+
+        Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
+        Turn::New | Turn::NewAndBad => format!("{after} (new)"),
+
         Turn::Same if !is_unchanged(all, change) => format!("{after}, as edited"),
         Turn::Same => after,
-        Turn::Worse | Turn::Better | Turn::Unknown if before == after => after,
-        Turn::Worse | Turn::Better | Turn::Unknown => format!("{before} → {after}"),
     }
+}
+
+/// Describes the result of one version. The text is empty if that version has no result.
+fn result_label(change: &Change, result: Option<Found>) -> String {
+    let is_failover =
+        Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
+    match result {
+        Some(Found::Fate(Fate::Waits)) if is_failover => {
+            "waits for its master, then keeps all writes".into()
+        }
+        Some(result) => result.to_string(),
+        None => String::new(),
+    }
+}
+
+fn describe_worse(change: &Change, before: &str, after: String) -> String {
+    if change.is_of_guarantee() && change.before.is_none() {
+        format!("{after} (new)")
+    } else if change.is_of_guarantee() && !change.fate_got_worse() {
+        format!("{after} in a new way")
+    } else if change.after.is_none() {
+        "no replica can take over any more".into()
+    } else if change.after == Some(Found::Fate(Fate::NotTried)) {
+        "NEW ERROR".into()
+    } else if change.fate_got_worse() {
+        transition(before, after)
+    } else {
+        format!("{after}, with a NEW ERROR")
+    }
+}
+
+fn describe_unknown(change: &Change, before: &str, after: String) -> String {
+    let was_tried = change.after != Some(Found::Fate(Fate::NotTried));
+    if change.is_loss() {
+        "UNDECIDED".into()
+    } else if change.after == Some(Found::Fate(Fate::NeverStarts)) {
+        "not tested: NEVER STARTS".into()
+    } else if before == after && was_tried && !change.findings.is_empty() {
+        "not tested".into()
+    } else if change.before.is_none() {
+        format!("{after} (new)")
+    } else {
+        transition(before, after)
+    }
+}
+
+fn transition(before: &str, after: String) -> String {
+    if before == after { after } else { format!("{before} → {after}") }
 }
 
 /// The lines for the results that did not change. Long lists are counted.

@@ -1,4 +1,4 @@
-//! One clock for all evidence of a run: milliseconds since it began, and the wall's time.
+//! The clock for all evidence of a run: the time since the run began, and the wall-clock time.
 
 use crate::base::time::written;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -11,7 +11,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// The run begins now.
+    /// Starts the clock.
     #[must_use]
     pub fn start() -> Self {
         Self { started: Instant::now(), wall: SystemTime::now() }
@@ -29,8 +29,7 @@ impl Clock {
         self.started.elapsed()
     }
 
-    /// The wall's time now, which never steps back within a run: it is the beginning plus what has
-    /// passed.
+    /// Returns the wall-clock time as the start plus the elapsed time, so it never steps back.
     #[must_use]
     pub fn wall(&self) -> SystemTime {
         self.wall + self.elapsed()
@@ -41,8 +40,8 @@ impl Clock {
 /// `20260131-120000-3f9a`.
 #[must_use]
 pub fn run_id(time: SystemTime, process: u32) -> String {
-    // Runs of one second may share a process number too (each is 1 in its namespace): the fraction
-    // distinguishes them.
+    // Runs that start in the same second may also share a process id (each is 1 in its namespace).
+    // The fraction of the second distinguishes them.
     let fraction = time.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
     let tail = (fraction ^ process).wrapping_mul(0x9e37_79b1) >> 16;
     format!("{}-{tail:04x}", written(time, "%Y%m%d-%H%M%S"))

@@ -9,11 +9,11 @@ use crate::targets::{
 use serde_json::{Value, json};
 use std::{future::Future, time::Duration};
 
-/// The longest that one look may take: a sick target must not hold the report back.
+/// The timeout of each request, so that an unhealthy target cannot delay the report.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Gathers into the evidence; what cannot be had is noted in the timeline and never hides the
-/// failure itself.
+/// Stores the target's objects and logs as evidence. A request that fails is noted in the timeline,
+/// and never hides the original failure.
 pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
     for kind in ["Event", "PersistentVolumeClaim", "Service", "EndpointSlice", "Node"] {
         if let Some(objects) = fetch(evidence, kind, target.list(kind, None)).await {
@@ -44,7 +44,7 @@ async fn fetch<T>(
     request: impl Future<Output = Result<T, TargetError>>,
 ) -> Option<T> {
     let problem = match tokio::time::timeout(TIMEOUT, request).await {
-        Ok(Ok(seen)) => return Some(seen),
+        Ok(Ok(value)) => return Some(value),
         Ok(Err(error)) => format!("{:#}", anyhow::Error::from(error)),
         Err(_) => format!("no answer within {TIMEOUT:?}"),
     };

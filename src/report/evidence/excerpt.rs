@@ -1,7 +1,12 @@
 //! Reads the source line of a finding and removes its secrets.
 
 use crate::{base::redact::Redactor, manifest::Place};
-use std::{collections::HashMap, fs, path::PathBuf, sync::Arc};
+use std::{
+    collections::HashMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// Lines above that can mark a value as a password: `- auth-pass`, `- mymaster`.
 const CONTEXT: usize = 3;
@@ -20,43 +25,43 @@ impl Excerpts {
     /// `None` if the line cannot be read or is part of a Secret or its generator, whose values YAML
     /// can fold beyond recognition.
     pub(crate) fn read(&mut self, place: &Place, redactor: &Redactor) -> Option<String> {
+        let index = usize::try_from(place.line).ok()?.checked_sub(1)?;
         // Reading a pipe a second time would block.
-        let index =
-            usize::try_from(place.line).ok()?.checked_sub(1).filter(|_| place.file.is_file())?;
-        let read = || {
-            fs::read_to_string(&*place.file)
-                .unwrap_or_default()
-                .lines()
-                .map(str::to_owned)
-                .collect()
-        };
-        let text =
-            with_context(self.files.entry(Arc::clone(&place.file)).or_insert_with(read), index)?;
-        self.redacted
-            .entry(text)
-            .or_insert_with_key(|text| redactor.source(text))
-            .lines()
-            .next_back()
-            .map(str::to_owned)
+        if !place.file.is_file() {
+            return None;
+        }
+
+        let lines =
+            self.files.entry(Arc::clone(&place.file)).or_insert_with(|| read_lines(&place.file));
+        let text = with_context(lines, index)?;
+        let redacted = self.redacted.entry(text).or_insert_with_key(|text| redactor.source(text));
+        redacted.lines().next_back().map(str::to_owned)
     }
 }
 
+/// Returns no lines if the file cannot be read.
+fn read_lines(path: &Path) -> Vec<String> {
+    fs::read_to_string(path).unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
+/// Returns the line at `index` after its context, or `None` if the line must not be quoted.
 fn with_context(lines: &[String], index: usize) -> Option<String> {
-    lines.get(index).filter(|line| {
-        !line.trim().is_empty() && line.len() <= LONGEST && !line.contains("literals")
-    })?;
-    let in_document = |line: &&String| !line.starts_with("---");
-    let mut document = lines[..index]
-        .iter()
-        .rev()
-        .take_while(in_document)
-        .chain(lines[index..].iter().take_while(in_document));
-    if document.any(|line| {
-        line.contains("Secret") && line.replace([' ', '"', '\''], "").contains("kind:Secret")
-    }) {
+    let line = lines.get(index)?;
+    let is_readable = !line.trim().is_empty() && line.len() <= LONGEST;
+    if !is_readable || line.contains("literals") || is_in_secret(lines, index) {
         return None;
     }
     Some(lines[index.saturating_sub(CONTEXT)..=index].join("\n"))
+}
+
+/// Whether the YAML document around the line at `index` is a Secret.
+fn is_in_secret(lines: &[String], index: usize) -> bool {
+    let in_document = |line: &&String| !line.starts_with("---");
+    let above = lines[..index].iter().rev().take_while(in_document);
+    let below = lines[index..].iter().take_while(in_document);
+    above.chain(below).any(|line| {
+        line.contains("Secret") && line.replace([' ', '"', '\''], "").contains("kind:Secret")
+    })
 }
 
 #[cfg(test)]

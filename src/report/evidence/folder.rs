@@ -1,4 +1,5 @@
-//! The evidence of one scenario, as steps and targets write it; nothing here waits for a disk.
+//! The handle through which steps and targets record a scenario's evidence. A background thread
+//! does the writing, so recording never waits for the disk.
 
 use super::{
     Clock, EvidenceError,
@@ -32,7 +33,7 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Begins a folder.
+    /// Creates the folder and starts its writer thread.
     ///
     /// # Errors
     /// [`EvidenceError::Unwritable`] when it cannot be made.
@@ -41,7 +42,7 @@ impl Evidence {
         Ok(Self { folder: Arc::new(folder.to_path_buf()), clock, redactor, writer })
     }
 
-    /// Where it lies.
+    /// Returns the path of the folder.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
@@ -53,8 +54,8 @@ impl Evidence {
         self.clock
     }
 
-    /// Notes that something happened now: `fault`, `call`, `measure` and so on, with whatever
-    /// belongs to it.
+    /// Adds an entry to the timeline, with the current time. `kind` is `fault`, `call`, `measure`
+    /// and so on.
     pub fn timeline(&self, kind: &str, detail: Value) {
         let milliseconds = (self.clock.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
         let mut line = json!({"ms": milliseconds, "at": rfc3339(self.clock.wall()), "kind": kind});
@@ -62,8 +63,7 @@ impl Evidence {
         self.send(Message::Line(line));
     }
 
-    /// Keeps a file; a name that is taken gets a number, what is longer than 1 MiB loses its
-    /// middle.
+    /// Stores a file. A name that is taken gets a number, and a file over 1 MiB loses its middle.
     pub fn file(&self, name: &str, bytes: impl Into<Vec<u8>>) {
         self.send(Message::File { name: name.into(), bytes: bytes.into() });
     }
@@ -73,7 +73,7 @@ impl Evidence {
         self.file(name, format!("{:#}\n", self.redactor.json(objects.into())));
     }
 
-    /// Learns the passwords of a set, and keeps the set without them.
+    /// Registers the passwords of the manifests as secrets, and stores the manifests without them.
     ///
     /// # Errors
     /// An object cannot be written as YAML.
@@ -94,12 +94,12 @@ impl Evidence {
         &self.redactor
     }
 
-    /// From now on this value is written nowhere in this run.
+    /// Registers a secret, which is redacted for the rest of the run.
     pub fn secret(&self, value: &(impl AsRef<[u8]> + ?Sized)) {
         self.redactor.secret(value.as_ref());
     }
 
-    /// The same for every secret that the object holds.
+    /// Registers every secret that the object holds.
     pub fn secrets_of(&self, object: &Value) {
         self.redactor.object(object);
     }
@@ -108,11 +108,12 @@ impl Evidence {
     pub(crate) fn secrets_of_header(&self, name: &str, value: &str) {
         self.secrets_of(&serde_json::json!({ name: value }));
         if mentions(name, ANY) {
-            // `Bearer` is not a part of it.
-            value
-                .split(';')
-                .filter_map(|part| part.split_whitespace().next_back())
-                .for_each(|credential| self.secret(credential));
+            // The credential is the last word: a scheme such as `Bearer` is not secret.
+            for part in value.split(';') {
+                if let Some(credential) = part.split_whitespace().next_back() {
+                    self.secret(credential);
+                }
+            }
         }
     }
 
@@ -131,7 +132,7 @@ impl Evidence {
     }
 
     fn send(&self, message: Message) {
-        // After `finish` stragglers (a log that still comes in) are of no use to anybody.
+        // Evidence that arrives after `close`, such as a late log, is dropped.
         if self.writer.send(message).is_err() {
             tracing::debug!(folder = %self.folder.display(), "evidence came after the end");
         }

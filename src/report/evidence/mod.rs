@@ -1,5 +1,5 @@
-//! Keeps what was seen: one folder a scenario, bounded, cuts declared, secrets taken out at the one
-//! place where it is written.
+//! Stores the evidence of a run, in one folder per scenario. Files have a size limit, cuts are
+//! marked, and secrets are removed at the one place where files are written.
 
 mod clock;
 mod diagnose;
@@ -29,7 +29,7 @@ pub enum EvidenceError {
     Unwritable {
         /// The folder or file.
         path: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
@@ -48,7 +48,7 @@ pub enum EvidenceError {
     Lost {
         /// The file.
         path: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },

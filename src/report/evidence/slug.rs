@@ -1,7 +1,7 @@
-//! Names that files, folders and namespaces can bear, from any text.
+//! Turns any text into a valid name for a file, folder or namespace.
 
-/// The text's letters and digits, hyphens for whatever stands between them; at most `longest`
-/// bytes.
+/// Returns the ASCII letters and digits of `text`, with one hyphen for each run of other
+/// characters. The result has at most `longest` bytes.
 #[must_use]
 pub fn slug(text: &str, longest: usize) -> String {
     let mut slug = String::new();

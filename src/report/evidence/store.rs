@@ -1,9 +1,10 @@
-//! The folder of a run: checked before anything starts, locked while it runs, and old ones removed.
+//! Manages the evidence folder of a run: checks it before anything starts, locks it during the run,
+//! and removes the folders of old runs. Also redacts results before they are reported.
 
 use super::{Clock, Evidence, EvidenceError, Excerpts, run_id, slug};
 use crate::{
     base::redact::Redactor,
-    verdicts::{Outcome, Qualifier, ScenarioResult},
+    verdicts::{Outcome, Qualifier, ScenarioResult, finding::Finding},
 };
 use nix::{
     fcntl::{Flock, FlockArg},
@@ -17,9 +18,9 @@ use std::{
 };
 
 /// Finished runs that are kept beside the present one.
-const KEPT: usize = 10;
+const KEPT_RUNS: usize = 10;
 /// Free space in MiB without which a run is not begun.
-const NEEDED: u64 = 32;
+const MIN_FREE_MIB: u64 = 32;
 /// Marks a folder as a run's; it is locked while the run lives.
 const LOCK: &str = ".run";
 /// The link to the newest run.
@@ -38,22 +39,22 @@ pub struct Store {
     _lock: Flock<File>,
 }
 
-/// The space that is left where the path lies.
+/// Returns the free space, in MiB, of the file system that holds `path`.
 ///
 /// # Errors
-/// It does not exist, or its file system does not say.
+/// The path does not exist, or its file system does not report its free space.
 pub fn free_mebibytes(path: &Path) -> io::Result<u64> {
     let status = statvfs(path)?;
     Ok(wide(status.blocks_available()).saturating_mul(wide(status.fragment_size())) >> 20)
 }
 
-/// Systems count blocks in numbers of different length.
+/// Widens a block count, whose integer type differs between operating systems.
 fn wide(number: impl Into<u64>) -> u64 {
     number.into()
 }
 
-/// Another folder for evidence, if another user has made `root` and this one cannot write there:
-/// `spare`, or else a temporary one.
+/// Returns another folder for evidence if `root` was created by another user and is not writable:
+/// `spare`, or else a temporary folder. Returns `None` if `root` needs no replacement.
 pub(crate) fn replacement_for(
     root: &Path,
     spare: Option<PathBuf>,
@@ -62,20 +63,24 @@ pub(crate) fn replacement_for(
         |folder: &Path| fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
     let is_of_a_run = root.join(LATEST).is_symlink()
         || root.ancestors().any(|folder| folder.ends_with(".redis-conformance") && folder.exists());
-    if !is_of_a_run
-        || !try_writing(root).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
-    {
+    if !is_of_a_run {
         return Ok(None);
     }
+    let is_denied =
+        try_writing(root).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
+    if !is_denied {
+        return Ok(None);
+    }
+
     if let Some(spare) = spare.filter(|spare| try_writing(spare).is_ok()) {
         return Ok(Some(spare));
     }
     // Within a run, `TMPDIR` is a folder that is removed at its end.
-    let temporary =
-        tempfile::Builder::new().prefix("redis-conformance-evidence-").tempdir_in("/tmp");
-    Ok(Some(
-        temporary.map_err(|cause| EvidenceError::Unwritable { path: root.into(), cause })?.keep(),
-    ))
+    let temporary = tempfile::Builder::new()
+        .prefix("redis-conformance-evidence-")
+        .tempdir_in("/tmp")
+        .map_err(|cause| EvidenceError::Unwritable { path: root.into(), cause })?;
+    Ok(Some(temporary.keep()))
 }
 
 /// Makes the folder of a run that begins now, under a name that no other run in `root` has.
@@ -88,11 +93,8 @@ pub(crate) fn reserve_run(root: &Path, clock: Clock) -> Result<String, EvidenceE
             .map_err(|cause| EvidenceError::Unwritable { path: path.clone(), cause })?;
         match fs::create_dir(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-            made => {
-                return made
-                    .map(|()| id)
-                    .map_err(|cause| EvidenceError::Unwritable { path, cause });
-            }
+            Err(cause) => return Err(EvidenceError::Unwritable { path, cause }),
+            Ok(()) => return Ok(id),
         }
     }
 }
@@ -125,23 +127,26 @@ impl Store {
         let unwritable = |cause| EvidenceError::Unwritable { path: folder.clone(), cause };
         fs::create_dir_all(&folder).map_err(unwritable)?;
         let free = free_mebibytes(&folder).map_err(unwritable)?;
-        if free < NEEDED {
-            return Err(EvidenceError::Full { path: folder, free, needed: NEEDED });
+        if free < MIN_FREE_MIB {
+            return Err(EvidenceError::Full { path: folder, free, needed: MIN_FREE_MIB });
         }
-        // Held while a run begins: another one would take the new folder for a finished run. Any
-        // user can lock a folder.
-        let beginning = File::open(root).map_err(unwritable)?;
-        beginning.lock().map_err(unwritable)?;
+
+        // This lock is held while a run starts. Without it, another run could mistake the new
+        // folder for a finished run. Any user can lock a folder. user can lock a folder.
+        let start_lock = File::open(root).map_err(unwritable)?;
+        start_lock.lock().map_err(unwritable)?;
         if !root.join(".gitignore").exists() {
             fs::write(root.join(".gitignore"), "*\n").map_err(unwritable)?;
         }
+
         let mut lock = File::create(folder.join(LOCK)).map_err(unwritable)?;
         lock.write_all(run_id.as_bytes()).and_then(|()| lock.sync_data()).map_err(unwritable)?;
         let lock = Flock::lock(lock, FlockArg::LockExclusiveNonblock)
             .map_err(|(_, error)| unwritable(error.into()))?;
+
         let mut warnings = Vec::from_iter(prune(root, run_id).map_err(unwritable)?);
         if contents == Contents::Scenarios
-            && let Err(error) = point_to(root, run_id)
+            && let Err(error) = update_latest_link(root, run_id)
         {
             warnings.push(format!(
                 "{} does not lead to this run: {error}; remove it",
@@ -157,7 +162,7 @@ impl Store {
         })
     }
 
-    /// What could not be done about earlier runs, such as those of another user.
+    /// Returns warnings about earlier runs that could not be cleaned up, such as another user's.
     pub(crate) fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -174,14 +179,14 @@ impl Store {
         self.clock
     }
 
-    /// The run's secrets: whatever is shown to anybody goes through it.
+    /// Returns the run's redactor. All output must pass through it.
     #[must_use]
     pub fn redactor(&self) -> &Redactor {
         &self.redactor
     }
 
-    /// Begins the folder of a scenario: `MCP-P5-the-pod-is-deleted-3`; a name that is taken gets
-    /// another number.
+    /// Creates the folder of a scenario, such as `MCP-P5-the-pod-is-deleted-3`. If the name is
+    /// taken, the number is increased.
     ///
     /// # Errors
     /// [`EvidenceError`] when it cannot be made.
@@ -210,10 +215,10 @@ impl Store {
     }
 }
 
-/// Removes the oldest finished runs; a run that lives holds its lock, a folder without a lock file
+/// Removes the oldest finished runs. An active run holds its lock, and a folder without a lock file
 /// is not ours.
 ///
-/// Returns a warning for the oldest one that stays.
+/// Returns a warning for the oldest run that could not be removed.
 fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {
     let mut finished: Vec<PathBuf> = Vec::new();
     for entry in fs::read_dir(root)? {
@@ -226,8 +231,9 @@ fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {
             finished.push(path);
         }
     }
+
     finished.sort();
-    let surplus = finished.len().saturating_sub(KEPT);
+    let surplus = finished.len().saturating_sub(KEPT_RUNS);
     let mut warning = None;
     for path in &finished[..surplus] {
         // Another run may have removed it at the same time.
@@ -245,35 +251,40 @@ fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {
     Ok(warning)
 }
 
-/// Lets `latest` point to the run, in one step.
-fn point_to(root: &Path, run_id: &str) -> io::Result<()> {
-    let (link, new) = (root.join(LATEST), root.join(format!(".{LATEST}-{run_id}")));
+/// Points the `latest` link to the run, atomically.
+fn update_latest_link(root: &Path, run_id: &str) -> io::Result<()> {
+    let link = root.join(LATEST);
+    let new = root.join(format!(".{LATEST}-{run_id}"));
     symlink(run_id, &new)?;
     fs::rename(&new, &link).inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
-fn texts_of(finding: &mut crate::verdicts::finding::Finding) -> impl Iterator<Item = &mut String> {
+/// Redacts the texts of a finding. The title of a rule's finding stays as it is.
+fn redact_texts(redactor: &Redactor, finding: &mut Finding) {
     let is_of_rule = finding.is_of_rule();
-    let of_step = finding.title.as_mut().filter(|_| !is_of_rule);
-    finding
-        .evidence
-        .iter_mut()
-        .chain([&mut finding.text])
-        .chain(of_step)
-        .chain(finding.fix.as_mut().map(|fix| &mut fix.text))
+    redact_each(redactor, finding.evidence.iter_mut());
+    finding.text = redactor.text(&finding.text);
+    if !is_of_rule {
+        redact_each(redactor, finding.title.as_mut());
+    }
+    if let Some(fix) = &mut finding.fix {
+        fix.text = redactor.text(&fix.text);
+    }
 }
 
-/// Gives a finding the line that it names, and takes secrets out of both.
-pub(crate) fn redact_finding(
-    redactor: &Redactor,
-    excerpts: &mut Excerpts,
-    finding: &mut crate::verdicts::finding::Finding,
-) {
+fn redact_each<'t>(redactor: &Redactor, texts: impl IntoIterator<Item = &'t mut String>) {
+    for text in texts {
+        *text = redactor.text(text);
+    }
+}
+
+/// Adds the source line to a finding, and redacts both.
+pub(crate) fn redact_finding(redactor: &Redactor, excerpts: &mut Excerpts, finding: &mut Finding) {
     finding.excerpt = finding.place.as_ref().and_then(|place| excerpts.read(place, redactor));
-    texts_of(finding).for_each(|text| *text = redactor.text(text));
+    redact_texts(redactor, finding);
 }
 
-/// Takes secrets out of what a report will show of a scenario.
+/// Redacts every text of a scenario's result that a report can show.
 pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     let clean = |text: &str| redactor.text(text);
     match &mut result.outcome {
@@ -286,19 +297,19 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
             *reason = clean(reason);
         }
     }
-    let causes = result
-        .cause
-        .iter_mut()
-        .flat_map(|cause| std::iter::once(&mut cause.text).chain(&mut cause.last_words));
+
     let mut excerpts = Excerpts::default();
     for finding in &mut result.findings {
         redact_finding(redactor, &mut excerpts, finding);
     }
-    for told in
-        causes.chain(&mut result.notes).chain(&mut result.retried).chain(&mut result.stated_title)
-    {
-        *told = clean(told);
+    if let Some(cause) = &mut result.cause {
+        cause.text = clean(&cause.text);
+        redact_each(redactor, &mut cause.last_words);
     }
+    redact_each(redactor, &mut result.notes);
+    redact_each(redactor, &mut result.retried);
+    redact_each(redactor, &mut result.stated_title);
+
     for record in &mut result.assumed {
         record.subject = clean(&record.subject);
         record.text = clean(&record.text);
@@ -307,41 +318,45 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         if let Qualifier::NotAsked { member, reason }
         | Qualifier::Assumed { phrase: member, reason } = qualifier
         {
-            (*member, *reason) = (clean(member), clean(reason));
+            *member = clean(member);
+            *reason = clean(reason);
         }
     }
-    let places: Vec<_> =
-        result.findings().into_iter().filter_map(|finding| finding.place).collect();
-    if let Some(survival) = &mut result.survival {
-        let causes = survival.causes.iter_mut().map(|cause| &mut cause.text);
-        let details = &mut survival.details;
-        details.excerpts = places
-            .iter()
-            .filter_map(|place| Some((place.to_string(), excerpts.read(place, redactor)?)))
-            .collect();
-        let findings = details.findings.iter_mut().flat_map(texts_of);
-        let others = [&mut survival.reason, &mut details.stalled, &mut details.clients]
-            .into_iter()
-            .flatten();
-        let others = others.chain(details.purpose.iter_mut().map(|purpose| &mut purpose.evidence));
-        let others = others
-            .chain(details.workers.iter_mut().filter_map(|result| result.listens.reason_mut()));
-        causes.chain(findings).chain(others).for_each(|text| *text = clean(text));
-    }
-    for text in result
-        .steps
-        .iter_mut()
-        .map(|step| &mut step.text)
-        .chain(result.step_lines.iter_mut().map(|line| &mut line.text))
-    {
-        *text = clean(text);
-    }
+
+    redact_survival(redactor, &mut excerpts, result);
+
+    redact_each(redactor, result.steps.iter_mut().map(|step| &mut step.text));
+    redact_each(redactor, result.step_lines.iter_mut().map(|line| &mut line.text));
     for check in &mut result.checks {
         check.saw = clean(&check.saw);
     }
     for event in result.history.iter_mut().flat_map(|history| &mut history.events) {
         event.what = clean(&event.what);
     }
+}
+
+/// Adds the source lines of the findings to a scenario's survival result, and redacts that result.
+fn redact_survival(redactor: &Redactor, excerpts: &mut Excerpts, result: &mut ScenarioResult) {
+    let places: Vec<_> =
+        result.findings().into_iter().filter_map(|finding| finding.place).collect();
+    let Some(survival) = &mut result.survival else { return };
+    let details = &mut survival.details;
+    details.excerpts = places
+        .iter()
+        .filter_map(|place| Some((place.to_string(), excerpts.read(place, redactor)?)))
+        .collect();
+
+    redact_each(redactor, survival.causes.iter_mut().map(|cause| &mut cause.text));
+    for finding in &mut details.findings {
+        redact_texts(redactor, finding);
+    }
+    redact_each(redactor, &mut survival.reason);
+    redact_each(redactor, &mut details.stalled);
+    redact_each(redactor, &mut details.clients);
+    redact_each(redactor, details.purpose.iter_mut().map(|purpose| &mut purpose.evidence));
+    let worker_reasons =
+        details.workers.iter_mut().filter_map(|worker| worker.listens.reason_mut());
+    redact_each(redactor, worker_reasons);
 }
 
 #[cfg(test)]
@@ -365,7 +380,7 @@ mod tests {
         let living =
             Store::open(root.path(), "20250101-000000-0000", Clock::start()).expect("opens");
         fs::create_dir(root.path().join("00-not-a-run")).expect("made");
-        for number in 1..=KEPT + 3 {
+        for number in 1..=KEPT_RUNS + 3 {
             Store::open(root.path(), &format!("20250102-000000-{number:04}"), Clock::start())
                 .expect("opens");
         }
@@ -377,9 +392,9 @@ mod tests {
         assert!(living.folder().exists(), "a living run keeps its folder");
         assert!(names.contains(&"00-not-a-run".into()), "what is not a run's stays: {names:?}");
         let runs = names.iter().filter(|name| name.starts_with("20250102")).count();
-        assert_eq!(runs, KEPT + 1, "{names:?}");
+        assert_eq!(runs, KEPT_RUNS + 1, "{names:?}");
         let latest = fs::read_link(root.path().join(LATEST)).expect("a link");
-        assert_eq!(latest, Path::new(&format!("20250102-000000-{:04}", KEPT + 3)));
+        assert_eq!(latest, Path::new(&format!("20250102-000000-{:04}", KEPT_RUNS + 3)));
     }
 
     #[test]
@@ -439,8 +454,8 @@ mod tests {
             fs::remove_file(root.join(LATEST))
                 .and_then(|()| fs::create_dir(root.join(LATEST)))
                 .expect("replaced");
-            (1..=KEPT + 1).for_each(|number| drop(open(number)));
-            let warnings = open(KEPT + 2).warnings().join("\n");
+            (1..=KEPT_RUNS + 1).for_each(|number| drop(open(number)));
+            let warnings = open(KEPT_RUNS + 2).warnings().join("\n");
             assert!(
                 warnings.contains("00 cannot be removed")
                     && warnings.contains("latest does not lead to this run"),

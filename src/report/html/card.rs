@@ -26,22 +26,22 @@ const LONGEST_LINE: usize = 2000;
 /// The most rows that a card links to. Each row links back.
 const MOST_LINKS: usize = 8;
 
-/// One cause.
+/// A problem to fix, or a reason why something was not tested.
 pub(super) struct Card<'a> {
-    /// From 1. It is shown only for a problem.
+    /// Counts from 1. It is shown only for a problem.
     number: usize,
-    /// It only says why something was not tested.
+    /// Whether the card only explains why something was not tested.
     is_reason: bool,
     urgency: Urgency,
     title: String,
     text: String,
-    /// The object that it is about.
+    /// The object that the card is about.
     subject: Option<String>,
     places: Vec<&'a Place>,
     findings: Vec<&'a Finding>,
     /// Lines for the config file.
     snippet: Option<String>,
-    /// What its findings do not have, for the fold.
+    /// Further named notes for the collapsed details.
     details: Vec<(&'static str, String)>,
     /// One scenario for each way in which this cause ended some.
     failures: Vec<&'a ScenarioResult>,
@@ -50,18 +50,24 @@ pub(super) struct Card<'a> {
     indices: Vec<usize>,
 }
 
-/// The problems in the order in which to fix them, and the reasons for what was not tested.
+/// The named notes of a card.
+struct CardNotes {
+    /// Below the heading.
+    shown: Vec<(&'static str, String)>,
+    /// In the collapsed details.
+    folded: Vec<(&'static str, String)>,
+}
+
+/// Returns a card for each problem, in the order in which to fix them, and one for each reason why
+/// something was not tested.
 pub(super) fn of_run<'a>(results: &'a Results<'a>) -> Vec<Card<'a>> {
     let problems = results.problems();
     let mut untested = reasons(&results.guarantees);
     untested.retain(|reason| !problems.iter().any(|problem| problem.ends(reason.scenario)));
-    by_urgency(numbered(
-        problems
-            .into_iter()
-            .map(Card::of_problem)
-            .chain(untested.iter().map(Card::of_untested))
-            .collect(),
-    ))
+
+    let mut cards: Vec<Card<'a>> = problems.into_iter().map(Card::of_problem).collect();
+    cards.extend(untested.iter().map(Card::of_untested));
+    by_urgency(numbered(cards))
 }
 
 pub(super) fn by_urgency(mut cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
@@ -118,9 +124,11 @@ impl<'a> Card<'a> {
             }
         }
         for source in &problem.repeats {
-            let texts = source.findings().into_iter().map(|(_, finding)| finding.text.clone());
-            let others: Vec<String> = texts.filter(|text| *text != card.text).collect();
-            card.details.extend(others.into_iter().map(|text| ("also", text)));
+            for (_, finding) in source.findings() {
+                if finding.text != card.text {
+                    card.details.push(("also", finding.text.clone()));
+                }
+            }
         }
         Self {
             urgency: problem.urgency,
@@ -131,13 +139,11 @@ impl<'a> Card<'a> {
     }
 
     fn of_scenario(problem: &Problem<'_, '_>, scenario: &'a ScenarioResult) -> Self {
-        let mut details =
-            Vec::from_iter(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
-        details.extend(
-            scenario
-                .errors()
-                .filter_map(|error| Some(("source", error.excerpt.as_ref()?.trim().to_owned()))),
-        );
+        let mut details = Vec::new();
+        details.extend(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
+        for excerpt in scenario.errors().filter_map(|error| error.excerpt.as_ref()) {
+            details.push(("source", excerpt.trim().to_owned()));
+        }
         details.extend(scenario.causes().skip(1).map(|cause| ("also", cause.text.clone())));
         details.extend(scenario.causes().map(|cause| ("rule", cause.id.clone())));
         let card = Self::new(problem.urgency, problem.source.title(), problem.text());
@@ -150,17 +156,28 @@ impl<'a> Card<'a> {
     }
 
     fn of_fault(fault: &Shared<'a>, affected: &[&Guarantee<'_>]) -> Self {
-        let (reported, finding) = (fault.first, &fault.first.finding);
-        let lines =
-            [&reported].into_iter().chain(&fault.also).filter_map(|one| one.excerpt.as_ref());
-        let mut details = Vec::from_iter(lines.map(|line| ("source", line.trim().to_owned())));
+        let reported = fault.first;
+        let finding = &reported.finding;
+
+        let mut details = Vec::new();
+        for occurrence in [&reported].into_iter().chain(&fault.also) {
+            if let Some(line) = &occurrence.excerpt {
+                details.push(("source", line.trim().to_owned()));
+            }
+        }
         details.extend(finding.citation.iter().map(|citation| ("document", citation.to_string())));
         details.extend(fault.other_locations().into_iter().map(|location| ("also", location)));
+
         // The warning of a step has the id of its guarantee, and its scenario as the subject.
-        let is_of_a_rule = affected.iter().all(|guarantee| guarantee.id != finding.id);
-        details.extend(is_of_a_rule.then(|| ("rule", finding.id.clone())));
+        let is_from_a_rule = affected.iter().all(|guarantee| guarantee.id != finding.id);
+        let mut subject = None;
+        if is_from_a_rule {
+            details.push(("rule", finding.id.clone()));
+            subject = Some(reported.subject()).filter(|subject| !subject.is_empty());
+        }
+
         Self {
-            subject: Some(reported.subject()).filter(|subject| is_of_a_rule && !subject.is_empty()),
+            subject,
             places: finding.place.iter().collect(),
             findings: vec![finding],
             details,
@@ -209,32 +226,37 @@ impl<'a> Card<'a> {
 
     /// The link from a row: `Error 1`.
     pub(super) fn link(&self) -> Markup {
-        html! { a href={ "#problem_" (self.number) } { @if self.is_reason { "Reason" } @else { (self.kind()) " " (self.number) } } }
+        html! {
+            a href={ "#problem_" (self.number) } {
+                @if self.is_reason { "Reason" } @else { (self.kind()) " " (self.number) }
+            }
+        }
     }
 
-    /// What is shown below the heading, and what is folded. A fix never stands without the warning
-    /// that it can lose data.
-    fn notes(&self, lead: &str) -> [Vec<(&'static str, String)>; 2] {
-        let (mut shown, mut folded) = (Vec::<(&str, String)>::new(), Vec::new());
+    /// Splits the notes into those below the heading and those in the fold. A fix is never shown
+    /// without the warning that it can lose data.
+    fn notes(&self, lead: &str) -> CardNotes {
         let rest = self.text.strip_prefix(lead).unwrap_or(&self.text).trim();
         let notes = self.findings.iter().flat_map(|finding| finding.notes());
         let details = self.details.iter().map(|(name, text)| (*name, text.as_str()));
+
+        let mut shown: Vec<(&'static str, String)> = Vec::new();
+        let mut folded = Vec::new();
         for (name, text) in [("seen", rest)].into_iter().chain(notes).chain(details) {
-            let note = (
-                name,
-                text.lines()
-                    .map(|line| Style::cut(line, LONGEST_LINE))
-                    .collect::<Vec<_>>()
-                    .join("\n"),
-            );
+            let lines: Vec<_> = text.lines().map(|line| Style::cut(line, LONGEST_LINE)).collect();
+            let note = (name, lines.join("\n"));
             if text.is_empty() || shown.contains(&note) || folded.contains(&note) {
                 continue;
             }
-            let is_shown = matches!(name, "fix" | "caution" | "accepted")
-                && shown.iter().all(|(known, _)| *known != name);
-            if is_shown { shown.push(note) } else { folded.push(note) }
+
+            let is_first_of_its_name = shown.iter().all(|(known, _)| *known != name);
+            if matches!(name, "fix" | "caution" | "accepted") && is_first_of_its_name {
+                shown.push(note);
+            } else {
+                folded.push(note);
+            }
         }
-        [shown, folded]
+        CardNotes { shown, folded }
     }
 
     fn render(&self, rows: &[&Row<'_>]) -> Markup {
@@ -252,19 +274,22 @@ impl<'a> Card<'a> {
             .iter()
             .filter_map(|finding| finding.citation.as_deref())
             .find(|citation| citation.added_by_us);
-        let [shown, folded] = self.notes(lead);
+        let CardNotes { shown, folded } = self.notes(lead);
         let mut concerned: Vec<_> = rows.iter().copied().filter(|row| self.concerns(row)).collect();
         concerned.sort_by_cached_key(|row| row.guarantee.map(|guarantee| id_order(&guarantee.id)));
         let (blocked, affected): (Vec<_>, Vec<_>) = concerned.into_iter().partition(|row| {
             row.mark == Mark::Blocked && self.urgency.is_error() && self.ends_a_scenario_of(row)
         });
+
         html! {
             li class={ "problem card " (self.mark().class()) } id={ "problem_" (self.number) } {
                 span.sign { @if self.is_reason { "–" } @else { (self.number) } }
                 h3 { (prose(&self.title)) }
                 @if says_more { p { (sentence(lead)) } }
                 @if let Some(citation) = added { p { (sentence(&citation.to_string())) } }
-                @for (name, text) in &shown { p { b { (first_large(name)) ":" } " " (prose(text)) } }
+                @for (name, text) in &shown {
+                    p { b { (first_large(name)) ":" } " " (prose(text)) }
+                }
                 @if let Some(snippet) = &self.snippet { pre { (snippet) } }
                 p.affects {
                     span.word { (self.kind()) } " "
@@ -272,21 +297,27 @@ impl<'a> Card<'a> {
                     (links("Affects", &affected)) (links("Blocks", &blocked))
                     @for line in &self.places { (place(line)) " " }
                 }
-                @if !folded.is_empty() { details.fold.printed { summary { "Details" } (facts(&folded)) } }
+                @if !folded.is_empty() {
+                    details.fold.printed { summary { "Details" } (facts(&folded)) }
+                }
             }
         }
     }
 }
 
-/// A single guarantee comes with its promise.
+/// Renders links to rows after `verb`. The link to a single guarantee also quotes its text.
 fn links(verb: &str, rows: &[&Row<'_>]) -> Markup {
     html! {
         @if !rows.is_empty() {
             span {
                 (verb) " "
-                @for (index, row) in rows.iter().take(MOST_LINKS).enumerate() { @if index > 0 { ", " } (row.link()) }
+                @for (index, row) in rows.iter().take(MOST_LINKS).enumerate() {
+                    @if index > 0 { ", " } (row.link())
+                }
                 @if rows.len() > MOST_LINKS { " and " (rows.len() - MOST_LINKS) " more" }
-                @if rows.len() == 1 && rows[0].guarantee.is_some() { " “" (prose(&rows[0].text)) "”" }
+                @if rows.len() == 1 && rows[0].guarantee.is_some() {
+                    " “" (prose(&rows[0].text)) "”"
+                }
             }
             " "
         }

@@ -12,7 +12,7 @@ use crate::{
 };
 use maud::{Markup, html};
 
-/// Every document of the run with the id of its element and its system.
+/// Returns every document of the run as (element id, system, document).
 pub(super) fn each(coverage: &[Coverage]) -> impl Iterator<Item = (String, &str, &Markdown)> {
     let documents = coverage.iter().flat_map(|coverage| {
         coverage.documents.iter().map(|document| (coverage.system.as_str(), document))
@@ -22,7 +22,7 @@ pub(super) fn each(coverage: &[Coverage]) -> impl Iterator<Item = (String, &str,
         .map(|(index, (system, document))| (format!("document_{}", index + 1), system, document))
 }
 
-/// Its first heading if that is the only one of its level, or else the name of its file.
+/// Returns the first heading if it is the only one of its level, or else the file's name.
 pub(super) fn title(document: &Markdown) -> String {
     match &document.sections[..] {
         [first, others @ ..] if others.iter().all(|other| other.level > first.level) => {
@@ -39,7 +39,9 @@ pub(super) fn all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
                 h2 { "Document " small { (nearby(&document.path)) " · " (summary(document)) } }
                 div.card {
                     div.text { (markdown::render(&document.preamble)) }
-                    @for index in 0..document.sections.len() { (section(page, system, document, index)) }
+                    @for index in 0..document.sections.len() {
+                        (section(page, system, document, index))
+                    }
                 }
             }
         }
@@ -48,41 +50,48 @@ pub(super) fn all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
 
 fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> Markup {
     let section = &document.sections[index];
-    let row = |id: &str| {
-        page.rows().find(|row| {
-            row.guarantee.is_some_and(|guarantee| guarantee.system == system && guarantee.id == id)
-        })
-    };
+    let row = |id: &str| find_row(page, system, id);
     let not_run: Vec<&str> =
         section.guarantees.iter().map(String::as_str).filter(|id| row(id).is_none()).collect();
     let is_covered_by_parent = section.guarantees.is_empty() && document.covering(index).is_some();
     html! {
         div.part.uncovered[document.is_uncovered(index)].covered[is_covered_by_parent] {
             div.text {
-                h3 class=(section.level) { (section.heading) " " small { "line " (section.place.line) } }
+                h3 class=(section.level) {
+                    (section.heading) " " small { "line " (section.place.line) }
+                }
                 (markdown::render(&section.body))
             }
             aside {
                 @for row in section.guarantees.iter().filter_map(|id| row(id)) { (verdict(row)) }
-                @if !not_run.is_empty() { p.quiet { "Not selected for this run: " (not_run.join(", ")) } }
+                @if !not_run.is_empty() {
+                    p.quiet { "Not selected for this run: " (not_run.join(", ")) }
+                }
                 @if document.is_uncovered(index) { p { "No guarantee" } }
             }
         }
     }
 }
 
-/// The line is cut at its end, so what limits the verdict comes before the promise.
+/// Returns the row of a guarantee, or `None` if the guarantee was not selected for this run.
+fn find_row<'p, 'a>(page: &'p Page<'a>, system: &str, id: &str) -> Option<&'p Row<'a>> {
+    page.rows().find(|row| {
+        row.guarantee.is_some_and(|guarantee| guarantee.system == system && guarantee.id == id)
+    })
+}
+
+/// Renders a guarantee's verdict in one line. The browser cuts a long line at its end, so the
+/// qualifiers come before the guarantee's text.
 fn verdict(row: &Row<'_>) -> Markup {
-    let text = row
-        .qualifiers
-        .iter()
-        .chain([&row.text])
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join(" · ");
+    let mut parts: Vec<&str> = row.qualifiers.iter().map(String::as_str).collect();
+    parts.push(&row.text);
+    let text = parts.join(" · ");
+
     html! {
         p class={ "line " (row.mark.class()) } {
-            (row.mark.sign()) " " (row.link()) " " span.promise title=(plain(&text)) { (prose(&text)) } " " span.word { (row.mark.word()) }
+            (row.mark.sign()) " " (row.link()) " "
+            span.promise title=(plain(&text)) { (prose(&text)) } " "
+            span.word { (row.mark.word()) }
         }
     }
 }

@@ -93,7 +93,8 @@ pub(super) fn frame(
 }
 
 pub(super) fn of_run(page: &Page<'_>, extras: Extras<'_>) -> Markup {
-    let (run, ending) = (page.run, page.run.exit());
+    let run = page.run;
+    let ending = run.exit();
     let redis: Vec<String> = run.verdict.survivals().iter().map(survival::name).collect();
     let facts = html! {
         dl.about {
@@ -101,17 +102,22 @@ pub(super) fn of_run(page: &Page<'_>, extras: Extras<'_>) -> Markup {
             @if redis.len() <= MOST_NAMES { (fact("Redis", &html! { (redis.join(", ")) })) }
             (fact("Revision", &revisions(extras.origins)))
             (fact("Target", &html! { (run.target) ": " (run.platform()) }))
-            (fact("Started", &html! { (run.started.get(..16).unwrap_or_default().replace('T', " ")) " UTC" }))
-            @if !run.limited_by.is_empty() { (fact("Scope", &html! { a href="#command" { "selected tests only" } })) }
+            (fact("Started", &html! {
+                (run.started.get(..16).unwrap_or_default().replace('T', " ")) " UTC"
+            }))
+            @if !run.limited_by.is_empty() {
+                (fact("Scope", &html! { a href="#command" { "selected tests only" } }))
+            }
         }
         (bar(page))
     };
+
     let is_whole = run.verdict.is_fully_tested()
         && page.rows().all(|row| matches!(row.mark, Mark::Holds | Mark::Warning));
     frame(&name(&page.systems()), &ending.exit.words(), &ending, is_whole, &facts)
 }
 
-/// Nothing if the value is empty.
+/// Renders a named value, or nothing if the value is empty.
 fn fact(name: &str, value: &Markup) -> Markup {
     html! { @if !value.0.is_empty() { div { dt { (name) } dd { (value) } } } }
 }
@@ -129,38 +135,48 @@ fn documents(extras: Extras<'_>) -> Markup {
         .filter(|origin| !is_shown(origin))
         .flat_map(|origin| &origin.documents)
         .map(|title| prose(title));
-    html! { @for (index, title) in shown.chain(cited).enumerate() { @if index > 0 { " · " } (title) } }
+    html! {
+        @for (index, title) in shown.chain(cited).enumerate() { @if index > 0 { " · " } (title) }
+    }
 }
 
-/// One commit if all systems have it, or else that of each.
+/// Renders one commit if all systems share it, or else the commit of each system.
 fn revisions(origins: &[Origin]) -> Markup {
-    let describe = |commit: &str, has_changes: bool| {
-        html! {
-            code title=(commit) { (commit.get(..COMMIT_DIGITS).unwrap_or(commit)) }
-            @if has_changes { " " strong { "with uncommitted changes" } }
-        }
-    };
     let known: Vec<(&str, &Revision)> = origins
         .iter()
         .filter_map(|origin| Some((origin.system.as_str(), origin.revision.as_ref()?)))
         .collect();
     let Some((_, first)) = known.first() else { return html! {} };
-    if known.len() == origins.len()
-        && known.iter().all(|(_, revision)| revision.commit == first.commit)
-    {
-        return describe(&first.commit, known.iter().any(|(_, revision)| revision.has_changes));
+
+    let all_have_one_commit = known.len() == origins.len()
+        && known.iter().all(|(_, revision)| revision.commit == first.commit);
+    if all_have_one_commit {
+        return commit_label(&first.commit, known.iter().any(|(_, revision)| revision.has_changes));
     }
-    html! { @for (system, revision) in &known { div { (system) ": " (describe(&revision.commit, revision.has_changes)) } } }
+    html! {
+        @for (system, revision) in &known {
+            div { (system) ": " (commit_label(&revision.commit, revision.has_changes)) }
+        }
+    }
 }
 
-/// The list below the bar has all that the bar shows.
+fn commit_label(commit: &str, has_changes: bool) -> Markup {
+    html! {
+        code title=(commit) { (commit.get(..COMMIT_DIGITS).unwrap_or(commit)) }
+        @if has_changes { " " strong { "with uncommitted changes" } }
+    }
+}
+
+fn to_float(count: usize) -> f64 {
+    f64::from(u32::try_from(count).unwrap_or(u32::MAX))
+}
+
+/// Renders the bar of outcomes. The list below it repeats the same counts as text.
 fn bar(page: &Page<'_>) -> Markup {
-    let (counts, (guarantees, events)) = (page.counts(), page.sizes());
-    let share = |count: usize| {
-        let [count, all] = [count, guarantees + events]
-            .map(|number| f64::from(u32::try_from(number).unwrap_or(u32::MAX)));
-        svg::x(count / all)
-    };
+    let counts = page.counts();
+    let (guarantees, events) = page.sizes();
+    let share = |count: usize| svg::x(to_float(count) / to_float(guarantees + events));
+
     let sizes = [
         (guarantees, "guarantee"),
         (events, "event"),
@@ -177,11 +193,16 @@ fn bar(page: &Page<'_>) -> Markup {
                 svg.bar width="100%" height="18" aria-hidden="true" {
                     @for (mark, count) in &counts {
                         @let before: usize = counts.range(..mark).map(|(_, count)| count).sum();
-                        rect class=(mark.class()) x=(share(before)) width=(share(*count)) height="18" {}
+                        rect class=(mark.class()) x=(share(before)) width=(share(*count))
+                            height="18" {}
                     }
                 }
                 ul.counts {
-                    @for (mark, count) in &counts { li class=(mark.class()) { (mark.sign()) " " b { (count) } " " (mark.counted(*count)) } }
+                    @for (mark, count) in &counts {
+                        li class=(mark.class()) {
+                            (mark.sign()) " " b { (count) } " " (mark.counted(*count))
+                        }
+                    }
                     li.total { (sizes.join(" · ")) " · " (seconds(page.run.took)) }
                 }
             }

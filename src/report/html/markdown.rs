@@ -5,14 +5,19 @@ use maud::{Markup, PreEscaped, Render as _};
 use pulldown_cmark::{Event, Options, Parser, Tag};
 
 pub(super) fn render(text: &str) -> Markup {
-    let (mut out, mut open) = (String::new(), Vec::new());
+    let mut out = String::new();
+    let mut open = Vec::new();
     for event in Parser::new_ext(text, Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH) {
         match event {
             Event::Start(tag) => {
                 open.push(element(&tag));
                 out.extend(["<", element(&tag), ">"]);
             }
-            Event::End(_) => out.extend(open.pop().into_iter().flat_map(|name| ["</", name, ">"])),
+            Event::End(_) => {
+                if let Some(name) = open.pop() {
+                    out.extend(["</", name, ">"]);
+                }
+            }
             Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
                 text.render_to(&mut out);
             }

@@ -34,7 +34,7 @@ use text::{facts, plain, prose};
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("page.js");
 
-/// What all parts of the page are made from.
+/// The data from which all parts of the page are rendered.
 struct Page<'a> {
     run: &'a Run,
     groups: Vec<Group<'a>>,
@@ -63,7 +63,7 @@ impl<'a> Page<'a> {
         (guarantees, self.rows().count() - guarantees)
     }
 
-    /// In the order of the run.
+    /// Returns the names of the systems, in the order of the run.
     fn systems(&self) -> Vec<&'a str> {
         let mut seen = BTreeSet::new();
         self.run
@@ -86,7 +86,8 @@ pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
         cards: card::of_run(&results),
         common: common_notes(&guarantees),
     };
-    let (rows, hints) = (Vec::from_iter(page.rows()), diagnostic::hints(&run.verdict.hints()));
+    let rows = Vec::from_iter(page.rows());
+    let hints = diagnostic::hints(&run.verdict.hints());
     let body = html! {
         (svg::patterns())
         (header::of_run(&page, extras))
@@ -99,20 +100,23 @@ pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
         }
         (footer(&page))
     };
-    with_head(&header::name(&page.systems()), &run.exit(), &body)
+    html_document(&header::name(&page.systems()), &run.exit(), &body)
 }
 
 /// Writes the page of `check`.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
-    let (ending, cards) = (predicted.exit(), card::of_faults(&shared::group(&predicted.findings)));
-    let name = header::name(&Vec::from_iter(
-        predicted.deployments.iter().map(|deployment| deployment.name.as_str()),
-    ));
+    let ending = predicted.exit();
+    let cards = card::of_faults(&shared::group(&predicted.findings));
+    let deployments: Vec<&str> =
+        predicted.deployments.iter().map(|deployment| deployment.name.as_str()).collect();
+    let name = header::name(&deployments);
+
+    let hints = diagnostic::hints(&predicted.hints);
     let body = html! {
         (header::frame(&name, "checked", &ending, cards.is_empty(), &html! {}))
-        main { (card::section(&cards, &[], cards.len(), diagnostic::hints(&predicted.hints).as_deref())) }
+        main { (card::section(&cards, &[], cards.len(), hints.as_deref())) }
     };
-    with_head(&name, &ending, &body)
+    html_document(&name, &ending, &body)
 }
 
 /// Writes the page of `gate` and `fix`: the verdict, a card for each finding, and the text report.
@@ -131,11 +135,11 @@ pub(super) fn comparison(
             section { h2 { "The whole report" } div.card { pre { (report.trim()) } } }
         }
     };
-    with_head(name, ending, &body)
+    html_document(name, ending, &body)
 }
 
-fn with_head(name: &str, ending: &Ending, body: &Markup) -> String {
-    // Even if a text found a way to be more than text, nothing would be loaded, run or sent.
+fn html_document(name: &str, ending: &Ending, body: &Markup) -> String {
+    // With this policy, even text that escaped its quoting could not load, run or send anything.
     let [style, script] = [STYLE, SCRIPT].map(|text| BASE64_STANDARD.encode(Sha256::digest(text)));
     let policy = format!(
         "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; base-uri \
@@ -151,23 +155,25 @@ fn with_head(name: &str, ending: &Ending, body: &Markup) -> String {
                 title { (harmless(&plain(&format!("{name}: {}", ending.reason)))) }
                 style { (PreEscaped(STYLE)) }
             }
-            body { (PreEscaped(in_lines(&harmless(&body.0)))) script { (PreEscaped(SCRIPT)) } }
+            body {
+                (PreEscaped(with_line_breaks(&harmless(&body.0)))) script { (PreEscaped(SCRIPT)) }
+            }
         }
     };
     html.into_string() + "\n"
 }
 
-/// The page with larger elements on lines of their own, so that two pages can be compared. Texts
-/// have no `<` any more.
-fn in_lines(page: &str) -> String {
-    const LARGE: [&str; 14] = [
+/// Starts each block element on a new line, so that two pages can be diffed. Every `<` starts a
+/// tag, because text is already escaped.
+fn with_line_breaks(page: &str) -> String {
+    const BLOCK_ELEMENTS: [&str; 14] = [
         "dd", "details", "div", "figure", "h1", "h2", "h3", "h4", "li", "main", "p", "section",
         "summary", "svg",
     ];
     let mut lines = String::with_capacity(page.len() + page.len() / 16);
     for (number, part) in page.split('<').enumerate() {
         let name = part.split([' ', '>']).next().unwrap_or_default();
-        if LARGE.contains(&name) {
+        if BLOCK_ELEMENTS.contains(&name) {
             lines.push('\n');
         }
         if number > 0 {
@@ -194,7 +200,13 @@ fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
                 div.card.notes { @for (title, lines) in &sections {
                     h3 { (title) }
                     ul { @for (guarantees, text) in lines {
-                        li { @for (index, guarantee) in guarantees.iter().enumerate() { @if index > 0 { ", " } (link(guarantee)) } ": " (prose(text)) }
+                        li {
+                            @for (index, guarantee) in guarantees.iter().enumerate() {
+                                @if index > 0 { ", " }
+                                (link(guarantee))
+                            }
+                            ": " (prose(text))
+                        }
                     } }
                 } }
             }
@@ -202,31 +214,39 @@ fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
     }
 }
 
-/// How to come to the same verdict, where the evidence is, and what else there is to know of the
-/// run as a whole.
+/// Returns the command that repeats the run.
+fn rerun_command(page: &Page<'_>) -> String {
+    let run = page.run;
+    let mut words = vec!["verify"];
+    words.extend(page.systems());
+    words.extend(run.chosen_by.iter().chain(&run.limited_by).map(String::as_str));
+    for event in &run.required {
+        words.extend(["--require", event.name()]);
+    }
+    if run.strict {
+        words.push("--strict");
+    }
+    command_line(words.into_iter())
+}
+
+/// Renders the footer: the command that repeats the run, the evidence folder, and the remarks.
 fn footer(page: &Page<'_>) -> Markup {
     let run = page.run;
-    let chosen = run.chosen_by.iter().chain(&run.limited_by).map(String::as_str);
-    let required = run.required.iter().flat_map(|event| ["--require", event.name()]);
-    let words = ["verify"]
-        .into_iter()
-        .chain(page.systems())
-        .chain(chosen)
-        .chain(required)
-        .chain(run.strict.then_some("--strict"));
     let evidence =
         run.verdict.scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
-    let mut about = vec![("run again", command_line(words))];
-    about.extend(evidence.map(|folder| ("evidence folder", nearby(folder))));
-    about.push((
-        "result",
-        format!(
-            "exit code {} of redis-conformance {}, run {}",
-            run.exit().exit.code(),
-            run.version,
-            run.id
-        ),
-    ));
+    let result = format!(
+        "exit code {} of redis-conformance {}, run {}",
+        run.exit().exit.code(),
+        run.version,
+        run.id
+    );
+
+    let mut about = vec![("run again", rerun_command(page))];
+    if let Some(folder) = evidence {
+        about.push(("evidence folder", nearby(folder)));
+    }
+    about.push(("result", result));
+
     let remarks = Vec::from_iter(run.verdict.remarks.iter().chain(&page.common));
     html! {
         footer id="command" {

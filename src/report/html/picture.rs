@@ -1,8 +1,8 @@
-//! Where everything stands in the picture of a fault, from its history alone; it draws nothing.
+//! Computes the layout of a fault's chart from its history. The `svg` module draws it.
 //!
-//! What lies along the time is given as a share of the width, and texts keep their size: the same
-//! picture fits a phone and a wide screen. Texts find their room on the narrowest one, and
-//! everything only moves apart on wider ones.
+//! Horizontal positions are fractions of the width, and text keeps its size, so the same chart fits
+//! a phone and a wide screen. Labels are placed for the narrowest screen. On a wider one they only
+//! move apart.
 
 use crate::{
     report::{
@@ -11,52 +11,52 @@ use crate::{
     },
     verdicts::history::{Event, EventKind, History, Server, Span, State, Writes},
 };
-use std::{ops::RangeInclusive, time::Duration};
+use std::{cmp::Ordering, ops::RangeInclusive, time::Duration};
 
 /// The narrowest width in points: that of a phone without its margins.
-const NARROWEST: f64 = 314.0;
-/// The widest that a letter is on average, in points.
-const LETTER: f64 = 7.0;
-/// The same in bold type, which the text of a fault has. A text that must be cut is cut for that.
-const BOLD_LETTER: f64 = 8.0;
-/// Between a line and the text beside it.
+const MIN_CHART_WIDTH: f64 = 314.0;
+/// An upper bound for the average width of a letter, in points.
+const LETTER_WIDTH: f64 = 7.0;
+/// The width of a bold letter, as in the label of a fault. Labels are truncated for this width.
+const BOLD_LETTER_WIDTH: f64 = 8.0;
+/// The gap between a line and its label, in points.
 pub(super) const BESIDE: f64 = 7.0;
-/// So many steps of the axis at most, for their texts to fit.
-const STEPS: u128 = 6;
+/// The most steps on the time axis, so that their labels fit.
+const MAX_AXIS_STEPS: u128 = 6;
 /// A longer name, such as the generated one of a pod, leaves no room to say what happens to it.
 const LONGEST_NAME: usize = 14;
 
-/// A picture, from top to bottom.
+/// The layout of a chart, from top to bottom.
 #[derive(Debug, PartialEq)]
 pub(super) struct Picture {
-    /// What it shows, in one sentence for those who do not see it.
+    /// A one-sentence description, for screen readers.
     pub(super) summary: String,
     /// Events, with lines that go through everything below.
     pub(super) flags: Vec<Flag>,
-    /// How many rows their texts take.
+    /// The number of rows that the events' labels take.
     pub(super) flag_rows: usize,
-    /// What became of writes.
+    /// A histogram for each outcome of the writes.
     pub(super) fates: Vec<Fate>,
     /// RPO, RTO and the limit.
     pub(super) measures: Vec<Measure>,
-    /// Each server.
+    /// One lane for each server.
     pub(super) servers: Vec<Lane>,
-    /// Two that took writes at once.
+    /// The period in which two masters accepted writes at once.
     pub(super) two_masters: Option<Measure>,
     /// The time since the first fault.
     pub(super) ticks: Vec<Tick>,
 }
 
-/// A text that begins or ends at a place.
+/// A text at a horizontal position.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Label {
     pub(super) at: f64,
-    /// It ends there.
+    /// Whether the text ends at the position. Otherwise it starts there.
     pub(super) ends: bool,
     pub(super) text: String,
 }
 
-/// An event.
+/// The marker of an event, with its label.
 #[derive(Debug, PartialEq)]
 pub(super) struct Flag {
     pub(super) kind: EventKind,
@@ -64,44 +64,44 @@ pub(super) struct Flag {
     pub(super) row: usize,
 }
 
-/// Writes of one fate by time.
+/// A histogram over time of the writes with one outcome.
 #[derive(Debug, PartialEq)]
 pub(super) struct Fate {
     /// `acknowledged`, `lost`, `refused` or `unknown`.
     pub(super) name: &'static str,
     pub(super) text: String,
-    /// Each from 0 to 1, side by side over the whole width.
+    /// The heights of the bars, from 0 to 1. Together the bars span the whole width.
     pub(super) columns: Vec<f64>,
-    /// When clients wrote at all.
+    /// The periods in which clients were writing.
     pub(super) went_on: Vec<Part>,
 }
 
-/// A part of the width.
+/// A horizontal range, in fractions of the width.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Part {
     pub(super) from: f64,
     pub(super) until: f64,
 }
 
-/// A time that matters, with its figure.
+/// A period that is drawn as a labelled bracket.
 #[derive(Debug, PartialEq)]
 pub(super) struct Measure {
     /// `rto`, `rpo`, `limit` or `two`.
     pub(super) name: &'static str,
     pub(super) part: Part,
-    /// It does not end within the picture.
+    /// Whether the period lasts beyond the end of the chart.
     pub(super) open: bool,
     pub(super) label: Label,
 }
 
-/// A server by time.
+/// The states of a server over time.
 #[derive(Debug, PartialEq)]
 pub(super) struct Lane {
     pub(super) name: String,
     pub(super) stood: Vec<(State, Part)>,
 }
 
-/// A step of the axis.
+/// A labelled mark on the time axis.
 #[derive(Debug, PartialEq)]
 pub(super) struct Tick {
     pub(super) at: f64,
@@ -112,47 +112,53 @@ impl Picture {
     pub(super) fn of(history: &History) -> Self {
         let scale = Scale(history.span);
         let (flags, flag_rows) = flags(&history.events, scale);
-        let rpo = history.loss.as_ref().map(|loss| {
-            let text = if loss.total {
-                format!("total loss of {}", plural(loss.writes, "write"))
-            } else {
-                format!("RPO {}, {} lost", short(loss.span.time()), loss.writes)
-            };
-            scale.measure("rpo", loss.span, false, text)
+        let two_masters = history.two_masters.as_ref().map(|period| {
+            let text = format!("two writable masters for {}", short(period.span.time()));
+            scale.measure("two", period.span, false, text)
         });
-        let rto = history.outage.as_ref().map(|outage| {
-            let text = if outage.recovered {
-                format!("down {} (RTO)", short(outage.span.time()))
-            } else {
-                "writes had not come through again".into()
-            };
-            scale.measure("rto", outage.span, !outage.recovered, text)
-        });
-        let limit = history.limit.as_ref().map(|limit| {
-            scale.measure("limit", limit.span, false, format!("limit {}", short(limit.span.time())))
-        });
-        let two = |two: &crate::verdicts::history::TwoMasters| {
-            scale.measure(
-                "two",
-                two.span,
-                false,
-                format!("two writable masters for {}", short(two.span.time())),
-            )
-        };
+
         Self {
             summary: summary(history),
             flags,
             flag_rows,
             fates: history.writes.iter().flat_map(|writes| fates(writes, scale)).collect(),
-            measures: [rpo, rto, limit].into_iter().flatten().collect(),
+            measures: recovery_measures(history, scale),
             servers: history.servers.iter().map(|server| lane(server, scale)).collect(),
-            two_masters: history.two_masters.as_ref().map(two),
+            two_masters,
             ticks: ticks(history, scale),
         }
     }
 }
 
-/// From times to shares of the width.
+/// Returns the brackets for the lost writes (RPO), the outage (RTO) and the recovery limit.
+fn recovery_measures(history: &History, scale: Scale) -> Vec<Measure> {
+    let mut measures = Vec::new();
+    if let Some(loss) = &history.loss {
+        let text = if loss.total {
+            format!("total loss of {}", plural(loss.writes, "write"))
+        } else {
+            format!("RPO {}, {} lost", short(loss.span.time()), loss.writes)
+        };
+        measures.push(scale.measure("rpo", loss.span, false, text));
+    }
+
+    if let Some(outage) = &history.outage {
+        let text = if outage.recovered {
+            format!("down {} (RTO)", short(outage.span.time()))
+        } else {
+            "writes had not come through again".into()
+        };
+        measures.push(scale.measure("rto", outage.span, !outage.recovered, text));
+    }
+
+    if let Some(limit) = &history.limit {
+        let text = format!("limit {}", short(limit.span.time()));
+        measures.push(scale.measure("limit", limit.span, false, text));
+    }
+    measures
+}
+
+/// Maps the times within a span to fractions of the chart's width.
 #[derive(Clone, Copy)]
 struct Scale(Span);
 
@@ -168,12 +174,12 @@ impl Scale {
 
     fn measure(self, name: &'static str, span: Span, open: bool, text: String) -> Measure {
         let part = self.part(span);
-        let needs = (width(&text) + BESIDE) / NARROWEST;
-        // Nothing else is in its row: from its beginning on, or up to its end, or wherever there is
-        // room.
+        let label_width = (width(&text) + BESIDE) / MIN_CHART_WIDTH;
+        // The label has its row to itself. It starts with the bracket if it fits, else it ends with
+        // the bracket, else it starts at the left edge.
         let (at, ends) = match part {
-            Part { from, .. } if from + needs <= 1.0 => (from, false),
-            Part { until, .. } if needs <= until => (until, true),
+            Part { from, .. } if from + label_width <= 1.0 => (from, false),
+            Part { until, .. } if label_width <= until => (until, true),
             _ => (0.0, false),
         };
         Measure {
@@ -186,10 +192,11 @@ impl Scale {
 }
 
 impl Label {
-    /// A text beside a place: to its right if it fits there, else on the roomier side, and cut to
-    /// what there is.
+    /// Puts a text to the right of a position if it fits there, or else on the side with more
+    /// space. A text that is still too long is truncated.
     fn at(at: f64, text: &str) -> Self {
-        let (right, left) = ((1.0 - at) * NARROWEST - BESIDE, at * NARROWEST - BESIDE);
+        let right = (1.0 - at) * MIN_CHART_WIDTH - BESIDE;
+        let left = at * MIN_CHART_WIDTH - BESIDE;
         let ends = width(text) > right && left > right;
         let room = if ends { left } else { right };
         #[expect(
@@ -197,7 +204,7 @@ impl Label {
             clippy::cast_sign_loss,
             reason = "a number of letters"
         )]
-        let letters = (room / BOLD_LETTER).max(1.0) as usize;
+        let letters = (room / BOLD_LETTER_WIDTH).max(1.0) as usize;
         Self {
             at,
             ends,
@@ -205,19 +212,20 @@ impl Label {
         }
     }
 
-    /// The points that it takes on the narrowest screen.
+    /// Returns the range of points that the label covers on the narrowest screen.
     fn takes(&self) -> RangeInclusive<f64> {
-        let (at, width) = (self.at * NARROWEST, width(&self.text) + BESIDE);
+        let at = self.at * MIN_CHART_WIDTH;
+        let width = width(&self.text) + BESIDE;
         if self.ends { at - width..=at } else { at..=at + width }
     }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a text has few letters")]
 fn width(text: &str) -> f64 {
-    text.chars().count() as f64 * LETTER
+    text.chars().count() as f64 * LETTER_WIDTH
 }
 
-/// What a Sentinel itself calls such an event.
+/// Returns Sentinel's own name for an event, or `None` if it is not a Sentinel event.
 pub(super) fn sentinels_word(kind: EventKind) -> Option<&'static str> {
     match kind {
         EventKind::Fault | EventKind::Healed | EventKind::Writable | EventKind::Ready => None,
@@ -246,61 +254,89 @@ fn flag_text(event: &Event) -> String {
     }
 }
 
-/// Each event with its text in the first row in which it meets no other one: neither texts nor the
-/// lines that go down from them.
+/// Puts each event's label into the first row where it fits. Returns the flags and the number of
+/// rows.
 fn flags(events: &[Event], scale: Scale) -> (Vec<Flag>, usize) {
     let mut flags: Vec<Flag> = Vec::new();
+    let mut row_count: usize = 0;
     for event in events {
         let label = Label::at(scale.at(event.at), &flag_text(event));
-        let (takes, line) = (label.takes(), label.at * NARROWEST);
-        let is_free = |row: usize| {
-            flags.iter().all(|other| {
-                let (others, its_line) = (other.label.takes(), other.label.at * NARROWEST);
-                match other.row.cmp(&row) {
-                    std::cmp::Ordering::Equal => {
-                        others.end() < takes.start() || takes.end() < others.start()
-                    }
-                    std::cmp::Ordering::Greater => !others.contains(&line),
-                    std::cmp::Ordering::Less => {
-                        its_line <= *takes.start() || its_line >= *takes.end()
-                    }
-                }
-            })
-        };
-        let rows = flags.iter().map(|flag| flag.row + 1).max().unwrap_or(0);
-        let row = (0..rows).find(|row| is_free(*row)).unwrap_or(rows);
+        let is_free = |row: &usize| flags.iter().all(|other| is_clear_of(&label, *row, other));
+        let row = (0..row_count).find(is_free).unwrap_or(row_count);
+
+        row_count = row_count.max(row + 1);
         flags.push(Flag { kind: event.kind, label, row });
     }
-    let rows = flags.iter().map(|flag| flag.row + 1).max().unwrap_or(0);
-    (flags, rows)
+    (flags, row_count)
 }
 
+/// Whether `label` can go into `row` without touching `other`. A line runs down from each label,
+/// and must not cross a label in a lower row.
+fn is_clear_of(label: &Label, row: usize, other: &Flag) -> bool {
+    let extent = label.takes();
+    let line = label.at * MIN_CHART_WIDTH;
+    let other_extent = other.label.takes();
+    let other_line = other.label.at * MIN_CHART_WIDTH;
+
+    match other.row.cmp(&row) {
+        Ordering::Equal => {
+            other_extent.end() < extent.start() || extent.end() < other_extent.start()
+        }
+        Ordering::Greater => !other_extent.contains(&line),
+        Ordering::Less => other_line <= *extent.start() || other_line >= *extent.end(),
+    }
+}
+
+/// Returns a histogram of the acknowledged writes, and one for each other outcome that occurred.
 fn fates(writes: &Writes, scale: Scale) -> Vec<Fate> {
     let went_on: Vec<Part> = writes.went_on.iter().map(|span| scale.part(*span)).collect();
-    let fate = |name: &'static str, bins: &[u32], before: u32, text: String| {
-        let most = bins.iter().copied().max().unwrap_or(0);
-        let wanted = name == "acknowledged" || most > 0 || before > 0;
-        let columns = bins.iter().map(|count| f64::from(*count) / f64::from(most.max(1))).collect();
-        wanted.then(|| Fate { name, text, columns, went_on: went_on.clone() })
-    };
-    let sum = |bins: &[u32]| bins.iter().sum::<u32>();
-    let before = |count: u32| if count > 0 { format!(", {count} before") } else { String::new() };
-    let most = writes.acknowledged.iter().copied().max().unwrap_or(0);
-    let a_second = (f64::from(most) / writes.bin.as_secs_f64().max(0.001)).round();
-    let rate = if most > 0 { format!(", up to {a_second} a second") } else { String::new() };
-    let acknowledged = format!(
-        "{} acknowledged{}{rate}",
-        sum(&writes.acknowledged),
-        before(writes.acknowledged_before)
-    );
-    let lost = format!("{} of them lost{}", sum(&writes.lost), before(writes.lost_before));
-    let all = [
-        fate("acknowledged", &writes.acknowledged, writes.acknowledged_before, acknowledged),
-        fate("lost", &writes.lost, writes.lost_before, lost),
-        fate("refused", &writes.refused, 0, format!("{} refused", sum(&writes.refused))),
-        fate("unknown", &writes.unknown, 0, format!("{} of unknown fate", sum(&writes.unknown))),
-    ];
-    all.into_iter().flatten().collect()
+    let mut histograms = vec![histogram(
+        "acknowledged",
+        &writes.acknowledged,
+        acknowledged_caption(writes),
+        &went_on,
+    )];
+
+    if peak(&writes.lost) > 0 || writes.lost_before > 0 {
+        let text =
+            format!("{} of them lost{}", total(&writes.lost), before_note(writes.lost_before));
+        histograms.push(histogram("lost", &writes.lost, text, &went_on));
+    }
+    if peak(&writes.refused) > 0 {
+        let text = format!("{} refused", total(&writes.refused));
+        histograms.push(histogram("refused", &writes.refused, text, &went_on));
+    }
+    if peak(&writes.unknown) > 0 {
+        let text = format!("{} of unknown fate", total(&writes.unknown));
+        histograms.push(histogram("unknown", &writes.unknown, text, &went_on));
+    }
+    histograms
+}
+
+fn histogram(name: &'static str, bins: &[u32], text: String, went_on: &[Part]) -> Fate {
+    let full_height = f64::from(peak(bins).max(1));
+    let columns = bins.iter().map(|count| f64::from(*count) / full_height).collect();
+    Fate { name, text, columns, went_on: went_on.to_vec() }
+}
+
+fn acknowledged_caption(writes: &Writes) -> String {
+    let peak = peak(&writes.acknowledged);
+    let per_second = (f64::from(peak) / writes.bin.as_secs_f64().max(0.001)).round();
+    let rate = if peak > 0 { format!(", up to {per_second} a second") } else { String::new() };
+    let before = before_note(writes.acknowledged_before);
+    format!("{} acknowledged{before}{rate}", total(&writes.acknowledged))
+}
+
+fn before_note(count: u32) -> String {
+    if count > 0 { format!(", {count} before") } else { String::new() }
+}
+
+fn peak(bins: &[u32]) -> u32 {
+    bins.iter().copied().max().unwrap_or(0)
+}
+
+fn total(bins: &[u32]) -> u32 {
+    bins.iter().sum()
 }
 
 fn lane(server: &Server, scale: Scale) -> Lane {
@@ -313,39 +349,53 @@ fn lane(server: &Server, scale: Scale) -> Lane {
     }
 }
 
-/// Whole steps from the first fault on, in both directions.
+/// Returns the ticks of the time axis: whole steps before and after the first fault.
 fn ticks(history: &History, scale: Scale) -> Vec<Tick> {
     let zero = history.fault();
-    let nice = [
+    let step = tick_step(history.span.time());
+    let mut ticks = Vec::new();
+
+    let mut steps_before: u32 = 1;
+    while let Some(time) = zero.checked_sub(step * steps_before)
+        && time >= history.span.from
+    {
+        let text = format!("\u{2212}{}", tick_text(step, steps_before));
+        ticks.push(Tick { at: scale.at(time), text });
+        steps_before += 1;
+    }
+    ticks.reverse();
+
+    let mut steps_after: u32 = 0;
+    while zero + step * steps_after <= history.span.until {
+        let text = if steps_after == 0 { "0".into() } else { tick_text(step, steps_after) };
+        ticks.push(Tick { at: scale.at(zero + step * steps_after), text });
+        steps_after += 1;
+    }
+    ticks
+}
+
+/// Returns the smallest round step that divides `length` into at most [`MAX_AXIS_STEPS`] parts.
+fn tick_step(length: Duration) -> Duration {
+    const ONE_HOUR_MS: u64 = 3_600_000;
+
+    let round_steps_ms: [u64; 20] = [
         1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 30_000, 60_000,
         120_000, 300_000, 600_000, 1_800_000,
     ];
-    let whole = history.span.time().as_millis();
-    let step = Duration::from_millis(
-        nice.into_iter().find(|step| whole / u128::from(*step) <= STEPS).unwrap_or(3_600_000),
-    );
-    let text = |times: u32| match step * times {
-        time if step.as_millis() >= 1000 => format!("{} s", time.as_secs()),
-        time if step.as_millis() >= 100 => format!("{:.1} s", time.as_secs_f64()),
-        time => format!("{} ms", time.as_millis()),
-    };
-    let mut ticks = Vec::new();
-    for times in (1..).take_while(|times| {
-        zero.checked_sub(step * *times).is_some_and(|at| at >= history.span.from)
-    }) {
-        ticks.push(Tick {
-            at: scale.at(zero - step * times),
-            text: format!("\u{2212}{}", text(times)),
-        });
+    let step_ms = round_steps_ms
+        .into_iter()
+        .find(|step| length.as_millis() / u128::from(*step) <= MAX_AXIS_STEPS);
+    Duration::from_millis(step_ms.unwrap_or(ONE_HOUR_MS))
+}
+
+/// Formats `count` steps in a unit that suits the step.
+fn tick_text(step: Duration, count: u32) -> String {
+    let time = step * count;
+    match step.as_millis() {
+        1000.. => format!("{} s", time.as_secs()),
+        100..=999 => format!("{:.1} s", time.as_secs_f64()),
+        _ => format!("{} ms", time.as_millis()),
     }
-    ticks.reverse();
-    for times in (0..).take_while(|times| zero + step * *times <= history.span.until) {
-        ticks.push(Tick {
-            at: scale.at(zero + step * times),
-            text: if times == 0 { "0".into() } else { text(times) },
-        });
-    }
-    ticks
 }
 
 #[cfg(test)]
@@ -472,7 +522,7 @@ mod tests {
     }
 
     #[rstest]
-    #[case::a_phone(NARROWEST)]
+    #[case::a_phone(MIN_CHART_WIDTH)]
     #[case::a_tablet(700.0)]
     #[case::a_screen(1400.0)]
     fn no_two_texts_of_events_meet(#[case] wide: f64) {

@@ -29,11 +29,11 @@ pub(super) struct Row<'a> {
     pub(super) mark: Mark,
     /// `HA-4`, or `Pod deleted`.
     name: String,
-    /// The promise, or what became of the writes.
+    /// The text of the guarantee, or what happened to the writes.
     pub(super) text: String,
-    /// What limits its verdict.
+    /// The limits of the verdict.
     pub(super) qualifiers: Vec<String>,
-    /// What else an event measured.
+    /// Further measurements of an event.
     measured: Vec<String>,
     down: Option<String>,
     /// `None` for an event.
@@ -57,7 +57,8 @@ pub(super) fn groups<'a>(
             && guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
     };
     for guarantee in guarantees.iter().filter(|guarantee| !is_only_events(guarantee)) {
-        let (system, row) = (guarantee.system, Row::of_guarantee(guarantee));
+        let system = guarantee.system;
+        let row = Row::from_guarantee(guarantee);
         match groups
             .iter_mut()
             .find(|group| group.system == system && group.title == guarantee.feature)
@@ -71,6 +72,8 @@ pub(super) fn groups<'a>(
             }),
         }
     }
+
+    // Anchors must be unique on the page.
     let mut taken = BTreeSet::new();
     for row in groups.iter_mut().flat_map(|group| &mut group.rows) {
         while !taken.insert(row.anchor.clone()) {
@@ -86,14 +89,15 @@ fn events<'a>(run: &'a Run, redis: &Survivals<'a>, findings: &[Reported]) -> Gro
     let mut rows = Vec::new();
     for (row, (event, result)) in table.into_iter().zip(&redis.results) {
         let mut scenarios = Vec::new();
-        for (scenario, its) in run.verdict.rows() {
+        for (scenario, tested) in run.verdict.rows() {
             let is_of_redis = scenario.system == redis.system
-                && its.redis == redis.redis
-                && its.container == redis.container;
-            if is_of_redis && (share_a_row || its.event == *event) {
+                && tested.redis == redis.redis
+                && tested.container == redis.container;
+            if is_of_redis && (share_a_row || tested.event == *event) {
                 scenarios.push(scenario);
             }
         }
+
         let standing = scenarios
             .iter()
             .map(|scenario| scenario.outcome.standing())
@@ -126,16 +130,17 @@ fn anchor(parts: &[&str]) -> String {
 }
 
 impl<'a> Row<'a> {
-    fn of_guarantee(guarantee: &'a Guarantee<'a>) -> Self {
+    fn from_guarantee(guarantee: &'a Guarantee<'a>) -> Self {
         let scenarios = guarantee.scenarios.clone();
         let mut qualifiers = guarantee.qualifiers();
-        if scenarios
+        let is_refuted = scenarios
             .iter()
             .flat_map(|scenario| &scenario.notes)
-            .any(|note| note.starts_with(REFUTED))
-        {
+            .any(|note| note.starts_with(REFUTED));
+        if is_refuted {
             qualifiers.push("not quite as the document says".into());
         }
+
         let outages =
             scenarios.iter().filter_map(|scenario| scenario.history.as_ref()?.outage.as_ref());
         let down = outages.max_by_key(|outage| outage.span.time()).map(|outage| {
@@ -182,9 +187,15 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
             (filter(page))
             @for group in &page.groups {
                 div.group.card.events[group.rows.iter().any(|row| row.guarantee.is_none())] {
-                    h3 { (prose(&group.title)) @if has_several_systems { " " small { (group.system) } } }
+                    h3 {
+                        (prose(&group.title)) @if has_several_systems {
+                            " " small { (group.system) }
+                        }
+                    }
                     @for row in &group.rows { (details(page, row, guarantees <= scenario::FEW)) }
-                    @if !group.remarks.is_empty() { ul { @for remark in &group.remarks { li { (prose(remark)) } } } }
+                    @if !group.remarks.is_empty() {
+                        ul { @for remark in &group.remarks { li { (prose(remark)) } } }
+                    }
                 }
             }
             @if let Some(events) = survival::not_run(page.run) { p.quiet { (prose(&events)) } }
@@ -192,16 +203,21 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
     }
 }
 
-/// Hidden until the script shows it.
+/// Renders the filter bar, which is hidden until the script shows it.
 fn filter(page: &Page<'_>) -> Markup {
     let mut marks: Vec<Mark> = page.counts().into_keys().collect();
     marks.dedup_by_key(|mark| mark.class());
     html! {
         div.filter role="search" hidden {
-            input type="search" placeholder="Filter by id or text" aria-label="Filter by id or text";
+            input type="search" placeholder="Filter by id or text"
+                aria-label="Filter by id or text";
             button aria-pressed="true" hidden[marks.len() < 2] { "All" }
-            @for mark in marks.iter().filter(|_| marks.len() > 1) {
-                button aria-pressed="false" data-outcome=(mark.class()) { (first_large(mark.word())) }
+            @if marks.len() > 1 {
+                @for mark in &marks {
+                    button aria-pressed="false" data-outcome=(mark.class()) {
+                        (first_large(mark.word()))
+                    }
+                }
             }
             output {}
             button.unfold { "Unfold all" }
@@ -209,7 +225,8 @@ fn filter(page: &Page<'_>) -> Markup {
     }
 }
 
-/// The id is inside the fold, so that a browser unfolds it for a link even without the script.
+/// Renders a row with its collapsed scenarios. The id is inside the collapsed part, so that a
+/// browser expands it for a link even without the script.
 fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
     let history = charted
@@ -217,23 +234,38 @@ fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
         .and_then(|scenario| scenario.history.as_deref());
     let problems: Vec<_> = page.cards.iter().filter(|card| card.concerns(row)).collect();
     let notes = notes(row.scenarios.iter().copied(), &page.common, usize::MAX);
+    let is_open = has_room && row.guarantee.is_some() && history.is_some();
+
     html! {
-        details class={ "row " (row.mark.class()) } open[has_room && row.guarantee.is_some() && history.is_some()] {
+        details class={ "row " (row.mark.class()) } open[is_open] {
             summary {
                 (row.mark.sign()) " " a.name href={ "#" (row.anchor) } { (row.name) } " "
                 span.promise {
                     (prose(&row.text))
                     @for line in &row.measured { " " span.measured { (prose(line)) } }
                     @if !row.qualifiers.is_empty() || !problems.is_empty() {
-                        " " span.tags { @for qualifier in &row.qualifiers { span { (prose(qualifier)) } " " } @for card in &problems { (card.link()) " " } }
+                        " " span.tags {
+                            @for qualifier in &row.qualifiers { span { (prose(qualifier)) } " " }
+                            @for card in &problems { (card.link()) " " }
+                        }
                     }
                 }
-                " " span.outage { (row.down.as_deref().unwrap_or_default()) @if let Some(history) = history.filter(|_| row.down.is_some()) { (svg::sparkline(&Picture::of(history))) } }
+                " " span.outage {
+                    @if let Some(down) = &row.down {
+                        (down)
+                        @if let Some(history) = history { (svg::sparkline(&Picture::of(history))) }
+                    }
+                }
                 " " span.word { (row.mark.word()) }
             }
             div.body id=(row.anchor) {
                 (scenario::all(page.run, &row.scenarios))
-                @if !notes.is_empty() { details.fold { summary { "Measurements and notes" } ul { @for note in &notes { li { (prose(note)) } } } } }
+                @if !notes.is_empty() {
+                    details.fold {
+                        summary { "Measurements and notes" }
+                        ul { @for note in &notes { li { (prose(note)) } } }
+                    }
+                }
             }
         }
     }

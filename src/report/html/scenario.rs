@@ -11,7 +11,7 @@ use crate::{
         violation,
     },
     verdicts::{
-        History, Outcome, ScenarioResult,
+        History, Outcome, ScenarioResult, Standing,
         history::{Contents, State},
     },
 };
@@ -24,45 +24,53 @@ pub(super) const FEW: usize = 5;
 
 pub(super) fn all(run: &Run, scenarios: &[&ScenarioResult]) -> Markup {
     html! {
-        @for tries in tries(scenarios) {
-            @for scenario in representatives(&tries) { (one(run, scenario, &tries)) }
+        @for repetitions in group_repetitions(scenarios) {
+            @for scenario in representatives(&repetitions) {
+                (render_scenario(run, scenario, &repetitions))
+            }
         }
     }
 }
 
-/// The repetitions of each scenario, those first that did not hold.
-fn tries<'v>(scenarios: &[&'v ScenarioResult]) -> Vec<Vec<&'v ScenarioResult>> {
-    let mut tries: Vec<Vec<&ScenarioResult>> = Vec::new();
+/// Groups the repetitions by scenario. Scenarios that did not pass come first.
+fn group_repetitions<'v>(scenarios: &[&'v ScenarioResult]) -> Vec<Vec<&'v ScenarioResult>> {
+    let mut groups: Vec<Vec<&ScenarioResult>> = Vec::new();
     for &scenario in scenarios {
-        match tries.iter_mut().find(|tries| tries[0].scenario == scenario.scenario) {
-            Some(tries) => tries.push(scenario),
-            None => tries.push(vec![scenario]),
+        match groups.iter_mut().find(|group| group[0].scenario == scenario.scenario) {
+            Some(group) => group.push(scenario),
+            None => groups.push(vec![scenario]),
         }
     }
-    tries.sort_by_key(|tries| {
-        std::cmp::Reverse(tries.iter().map(|scenario| scenario.outcome.standing()).max())
+
+    groups.sort_by_key(|group| {
+        std::cmp::Reverse(group.iter().map(|scenario| scenario.outcome.standing()).max())
     });
-    tries
+    groups
 }
 
-/// The repetitions to show: each way not to hold once, or else the one in which clients were
-/// without Redis for longest.
-fn representatives<'v>(tries: &[&'v ScenarioResult]) -> Vec<&'v ScenarioResult> {
-    let mut ways = BTreeSet::new();
-    let wrong = |scenario: &&&ScenarioResult| scenario.outcome != Outcome::Passed;
-    let representatives: Vec<&ScenarioResult> = tries
-        .iter()
-        .filter(wrong)
-        .filter(|scenario| {
-            ways.insert((scenario.outcome.standing(), step_and_message(&scenario.outcome).0))
-        })
-        .copied()
-        .collect();
-    if !representatives.is_empty() {
-        return representatives;
+/// Picks the repetitions to show: one for each distinct failure, or else the one with the longest
+/// outage.
+fn representatives<'v>(repetitions: &[&'v ScenarioResult]) -> Vec<&'v ScenarioResult> {
+    let mut endings = BTreeSet::new();
+    let mut failures = Vec::new();
+    for &scenario in repetitions {
+        if scenario.outcome != Outcome::Passed && endings.insert(ending(scenario)) {
+            failures.push(scenario);
+        }
     }
-    // The first of those that are alike.
-    tries.iter().rev().max_by_key(|scenario| outage(scenario)).copied().into_iter().collect()
+    if !failures.is_empty() {
+        return failures;
+    }
+
+    // `max_by_key` returns the last of equal elements, so `rev` makes it the first repetition.
+    let longest_outage = repetitions.iter().rev().max_by_key(|scenario| outage(scenario));
+    Vec::from_iter(longest_outage.copied())
+}
+
+/// Returns the verdict of a scenario and the step at which it ended.
+fn ending(scenario: &ScenarioResult) -> (Standing, String) {
+    let (step, _message) = step_and_message(&scenario.outcome);
+    (scenario.outcome.standing(), step.to_owned())
 }
 
 /// How long clients could not write.
@@ -70,50 +78,68 @@ pub(super) fn outage(scenario: &ScenarioResult) -> Option<Duration> {
     Some(scenario.history.as_ref()?.outage.as_ref()?.span.time())
 }
 
-fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Markup {
-    let ending = |scenario: &ScenarioResult| {
-        (scenario.outcome.standing(), step_and_message(&scenario.outcome).0.to_owned())
-    };
+/// Renders one of the `repetitions` of a scenario.
+fn render_scenario(
+    run: &Run,
+    scenario: &ScenarioResult,
+    repetitions: &[&ScenarioResult],
+) -> Markup {
     let (standing, failed_step) = ending(scenario);
-    let alike = tries.iter().filter(|other| ending(other) == ending(scenario)).count();
+    let alike = repetitions.iter().filter(|other| ending(other) == ending(scenario)).count();
     let mark = Mark::of(standing, &[scenario]);
+
     // The cause and the fix are in the list of problems.
     let mut seen = violation::rows(scenario);
     let has_own_failure = matches!(mark, Mark::Violated | Mark::NoVerdict);
     seen.retain(|(name, _)| {
-        *name == "feature"
-            || has_own_failure
-                && matches!(*name, "document" | "expected" | "seen" | "step" | "because")
+        let describes_failure =
+            matches!(*name, "document" | "expected" | "seen" | "step" | "because");
+        *name == "feature" || (has_own_failure && describes_failure)
     });
+
     let has_room = run.verdict.scenarios.len() <= FEW;
     let only_steps_show_the_result =
         scenario.history.as_deref().is_some_and(|history| effects::all(history).is_empty());
+
     html! {
         div.scenario {
             h4 {
                 (mark.sign()) " "
-                span { (prose(&scenario.scenario)) @if tries.len() > 1 { " (" (alike) " of " (tries.len()) " repetitions)" } } " "
+                span {
+                    (prose(&scenario.scenario))
+                    @if repetitions.len() > 1 {
+                        " (" (alike) " of " (repetitions.len()) " repetitions)"
+                    }
+                }
+                " "
                 small { (mark.word()) " · " (seconds(scenario.took)) }
             }
             (facts(&seen))
-            @if let Some(history) = &scenario.history { (figure(history, has_room, effects::has_expected_loss(scenario))) }
+            @if let Some(history) = &scenario.history {
+                (figure(history, has_room, effects::has_expected_loss(scenario)))
+            }
             details.fold open[has_room && only_steps_show_the_result] {
                 summary { "Steps and evidence" }
                 ol.steps { @for (index, step) in scenario.steps.iter().enumerate() {
                     @let has_failed = index + 1 == scenario.steps.len() && step.text == failed_step;
                     li.failed[has_failed] {
-                        (prose(&step.text)) " " small { @if has_failed { "ended here, " } (seconds(step.took)) }
-                        @for check in scenario.checks.iter().filter(|check| check.step == index) { br; small { "saw " code { (check.saw) } } }
+                        (prose(&step.text)) " " small {
+                            @if has_failed { "ended here, " } (seconds(step.took))
+                        }
+                        @for check in scenario.checks.iter().filter(|check| check.step == index) {
+                            br;
+                            small { "saw " code { (check.saw) } }
+                        }
                     }
                 } }
-                (facts(&whereabouts(run, scenario)))
+                (facts(&location_rows(run, scenario)))
             }
         }
     }
 }
 
 /// Where the scenario and its evidence are, and how to repeat it if it did not pass.
-fn whereabouts(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
+fn location_rows(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let mut rows =
         vec![("feature", format!("{}:{}", nearby(&scenario.place.file), scenario.place.line))];
     rows.extend(scenario.evidence.iter().map(|folder| ("evidence folder", nearby(folder))));
@@ -128,7 +154,7 @@ fn whereabouts(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, Strin
     rows
 }
 
-/// The picture of a fault with what it says in words: the text has all of its facts.
+/// Renders the chart of a fault with a caption and a timeline. The text has all facts of the chart.
 fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup {
     let picture = Picture::of(history);
     let mut states: Vec<State> =
@@ -139,22 +165,37 @@ fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup 
     let has_chart = history.writes.is_some() || !history.servers.is_empty();
     html! {
         figure {
-            figcaption { (sentence(&picture.summary)) @if has_expected_loss { " This loss is expected." } }
+            figcaption {
+                (sentence(&picture.summary)) @if has_expected_loss { " This loss is expected." }
+            }
             (before_and_after(&history.contents))
             @if has_chart {
                 (svg::draw(&picture))
-                ul.legend { @for state in states { li { (svg::swatch(state)) (meaning(state)) } } }
+                ul.legend {
+                    @for state in states { li { (svg::swatch(state)) (legend_text(state)) } }
+                }
             }
             details.fold open[has_room] {
                 summary { "Timeline, from the first fault" }
                 ul.timeline {
                     @for event in &history.events {
-                        li { span { (since(event.at)) } div { (prose(&event.what)) @if let Some(word) = sentinels_word(event.kind) { " (" (word) ")" } } }
+                        li {
+                            span { (since(event.at)) }
+                            div {
+                                (prose(&event.what))
+                                @if let Some(word) = sentinels_word(event.kind) { " (" (word) ")" }
+                            }
+                        }
                     }
                     @if let Some(limit) = &history.limit {
                         li {
                             span { (since(limit.span.until)) }
-                            div { "recovery is due, by " (prose(&limit.by)) @if let Some(line) = &limit.place { " (" (place(line)) ")" } }
+                            div {
+                                "recovery is due, by " (prose(&limit.by)) @if let Some(line)
+                                    = &limit.place {
+                                    " (" (place(line)) ")"
+                                }
+                            }
                         }
                     }
                 }
@@ -163,7 +204,7 @@ fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup 
     }
 }
 
-/// The items of each application by name.
+/// Renders a table of each application's items before and after the fault.
 fn before_and_after(all: &[Contents]) -> Markup {
     html! {
         @if let Some(first) = all.first() {
@@ -174,7 +215,9 @@ fn before_and_after(all: &[Contents]) -> Markup {
                         th { (contents.holder) }
                         td { @for name in &contents.before { span { (name) } " " } }
                         td { @for name in &contents.before {
-                            @if contents.after.contains(name) { span.holds { "✓ " (name) } } @else { span.violated { (name) " is lost" } }
+                            @if contents.after.contains(name) { span.holds { "✓ " (name) } } @else {
+                                span.violated { (name) " is lost" }
+                            }
                             " "
                         } }
                     }
@@ -184,7 +227,7 @@ fn before_and_after(all: &[Contents]) -> Markup {
     }
 }
 
-fn meaning(state: State) -> &'static str {
+fn legend_text(state: State) -> &'static str {
     match state {
         State::Writable => "takes writes",
         State::Refusing => "master that refuses writes",

@@ -9,40 +9,42 @@ use crate::verdicts::history::{EventKind, State};
 use maud::{Markup, html};
 use std::fmt::Write as _;
 
-/// A line of text.
-const TEXT: u32 = 16;
-/// From the top of a line of text to its letters' feet.
-const FEET: u32 = 12;
-/// Between two lanes.
+/// The height of a line of text.
+const LINE_HEIGHT: u32 = 16;
+/// The distance from the top of a line of text to its baseline.
+const BASELINE: u32 = 12;
+/// The gap between two lanes.
 const GAP: u32 = 7;
-/// A bracket or a server's strip.
-const STRIP: u32 = 12;
+/// The height of a bracket or of a server's strip.
+const STRIP_HEIGHT: u32 = 12;
 
-/// What is drawn, in layers: lines of events go over shapes and under texts.
+/// The chart while it is drawn from top to bottom. It has two layers, because the lines of events
+/// go over the shapes and under the texts.
 #[derive(Default)]
-struct Sheet {
+struct Canvas {
     shapes: Vec<Markup>,
     texts: Vec<Markup>,
-    /// How far down it is full.
+    /// The y coordinate at which the next element is drawn.
     y: u32,
 }
 
 pub(super) fn draw(picture: &Picture) -> Markup {
-    let mut sheet = Sheet {
-        y: 2 + u32::try_from(picture.flag_rows).unwrap_or(u32::MAX) * TEXT,
-        ..Sheet::default()
+    let mut canvas = Canvas {
+        y: 2 + u32::try_from(picture.flag_rows).unwrap_or(u32::MAX) * LINE_HEIGHT,
+        ..Canvas::default()
     };
-    sheet.y += GAP;
-    let top = sheet.y;
+    canvas.y += GAP;
+    let top = canvas.y;
     for fate in &picture.fates {
-        sheet.fate(fate);
+        canvas.fate(fate);
     }
     for measure in &picture.measures {
-        sheet.measure(measure);
+        canvas.measure(measure);
     }
-    sheet.servers(&picture.servers, picture.two_masters.as_ref());
-    let bottom = sheet.y;
-    let height = bottom + 6 + TEXT;
+    canvas.servers(&picture.servers, picture.two_masters.as_ref());
+
+    let bottom = canvas.y;
+    let height = bottom + 6 + LINE_HEIGHT;
     html! {
         svg.picture role="img" width="100%" height=(height) {
             title { "What happened over time" }
@@ -50,24 +52,39 @@ pub(super) fn draw(picture: &Picture) -> Markup {
             @for tick in &picture.ticks {
                 line.grid x1=(x(tick.at)) x2=(x(tick.at)) y1=(top) y2=(bottom + 4) {}
             }
-            @for shape in &sheet.shapes { (shape) }
-            @for flag in &picture.flags { (line_of(flag, bottom)) }
-            @for text in &sheet.texts { (text) }
-            @for flag in &picture.flags { (text_of(flag)) }
+            @for shape in &canvas.shapes { (shape) }
+            @for flag in &picture.flags { (flag_line(flag, bottom)) }
+            @for text in &canvas.texts { (text) }
+            @for flag in &picture.flags { (flag_label(flag)) }
             line.axis x1="0" x2="100%" y1=(bottom) y2=(bottom) {}
             @for tick in &picture.ticks {
-                @let anchor = if tick.at < 0.03 { "start" } else if tick.at > 0.95 { "end" } else { "middle" };
-                text.tick x=(x(tick.at)) y=(bottom + 4 + FEET) text-anchor=(anchor) { (tick.text) }
+                @let anchor = tick_anchor(tick.at);
+                text.tick x=(x(tick.at)) y=(bottom + 4 + BASELINE) text-anchor=(anchor) {
+                    (tick.text)
+                }
             }
         }
     }
 }
 
+/// Aligns the label of a tick so that it stays inside the chart.
+fn tick_anchor(at: f64) -> &'static str {
+    if at < 0.03 {
+        "start"
+    } else if at > 0.95 {
+        "end"
+    } else {
+        "middle"
+    }
+}
+
 /// The acknowledged writes alone, small enough for a line of text.
 pub(super) fn sparkline(picture: &Picture) -> Markup {
+    let acknowledged = picture.fates.first().filter(|fate| !fate.columns.is_empty());
     html! {
-        @if let Some(Fate { columns, .. }) = picture.fates.first().filter(|fate| !fate.columns.is_empty()) {
-            svg.spark width="72" height="16" viewBox={ "0 0 " (columns.len()) " 100" } preserveAspectRatio="none" aria-hidden="true" {
+        @if let Some(Fate { columns, .. }) = acknowledged {
+            svg.spark width="72" height="16" viewBox={ "0 0 " (columns.len()) " 100" }
+                preserveAspectRatio="none" aria-hidden="true" {
                 path.acknowledged d=(outline(columns)) {}
             }
         }
@@ -77,29 +94,34 @@ pub(super) fn sparkline(picture: &Picture) -> Markup {
 /// How a server's state is drawn, for the legend.
 pub(super) fn swatch(state: State) -> Markup {
     html! {
-        svg.swatch width="26" height=(STRIP) aria-hidden="true" { (strip(state, Part { from: 0.0, until: 1.0 }, 0)) }
+        svg.swatch width="26" height=(STRIP_HEIGHT) aria-hidden="true" {
+            (strip(state, Part { from: 0.0, until: 1.0 }, 0))
+        }
     }
 }
 
-/// A share of the width.
+/// Formats a fraction of the width as a percentage.
 pub(super) fn x(share: f64) -> String {
     format!("{:.2}%", share * 100.0)
 }
 
-fn wide(part: Part) -> String {
+fn width_percent(part: Part) -> String {
     x((part.until - part.from).max(0.0))
 }
 
-/// Fillings for all pictures of a page: level lines stay level however wide a picture is, slanted
-/// ones keep their slant.
+/// Defines the fill patterns for all charts of a page. Their lines keep their angle at any chart
+/// width.
 pub(super) fn patterns() -> Markup {
     html! {
         svg.patterns width="0" height="0" aria-hidden="true" {
             @for name in ["lost", "unknown"] {
-                pattern id=(name) width="4" height="25" patternUnits="userSpaceOnUse" { rect class=(name) width="4" height="15" {} }
+                pattern id=(name) width="4" height="25" patternUnits="userSpaceOnUse" {
+                    rect class=(name) width="4" height="15" {}
+                }
             }
             @for name in ["refusing", "unlinked"] {
-                pattern id=(name) width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)" {
+                pattern id=(name) width="5" height="5" patternUnits="userSpaceOnUse"
+                    patternTransform="rotate(45)" {
                     rect class=(name) width="2.5" height="5" {}
                 }
             }
@@ -107,13 +129,18 @@ pub(super) fn patterns() -> Markup {
     }
 }
 
-impl Sheet {
+impl Canvas {
     fn text(&mut self, label: &Label, class: &str) {
-        let (anchor, beside) = if label.ends { ("end", -BESIDE) } else { ("start", BESIDE) };
-        // Without a line beside it a text at the edge begins there.
-        let beside = if label.at == 0.0 { 0.0 } else { beside };
-        self.texts.push(html! { text class=(class) x=(x(label.at)) y=(self.y + FEET) dx=(beside) text-anchor=(anchor) { (label.text) } });
-        self.y += TEXT;
+        let (anchor, offset) = if label.ends { ("end", -BESIDE) } else { ("start", BESIDE) };
+        // A label at the left edge has no line beside it, so it needs no gap.
+        let offset = if label.at == 0.0 { 0.0 } else { offset };
+        self.texts.push(html! {
+            text class=(class) x=(x(label.at)) y=(self.y + BASELINE) dx=(offset)
+                text-anchor=(anchor) {
+                (label.text)
+            }
+        });
+        self.y += LINE_HEIGHT;
     }
 
     fn name(&mut self, text: &str) {
@@ -123,32 +150,42 @@ impl Sheet {
     fn fate(&mut self, fate: &Fate) {
         self.name(&fate.text);
         let height = if fate.name == "acknowledged" { 40 } else { 14 };
-        let (top, foot) = (self.y, self.y + height);
+        let top = self.y;
+        let foot = top + height;
         let (class, fill) = match fate.name {
             "lost" | "unknown" => (None, Some(format!("url(#{})", fate.name))),
             name => (Some(name), None),
         };
         self.shapes.push(html! {
             @if !fate.columns.is_empty() {
-                svg x="0" y=(top) width="100%" height=(height) viewBox=(format!("0 0 {} 100", fate.columns.len())) preserveAspectRatio="none" {
+                svg x="0" y=(top) width="100%" height=(height)
+                    viewBox=(format!("0 0 {} 100", fate.columns.len())) preserveAspectRatio="none" {
                     path class=[class] d=(outline(&fate.columns)) fill=[fill] {}
                 }
             }
-            @for part in &fate.went_on { line.went-on x1=(x(part.from)) x2=(x(part.until)) y1=(foot) y2=(foot) {} }
+            @for part in &fate.went_on {
+                line.went-on x1=(x(part.from)) x2=(x(part.until)) y1=(foot) y2=(foot) {}
+            }
         });
         self.y = foot + GAP;
     }
 
     fn measure(&mut self, measure: &Measure) {
         self.text(&measure.label, measure.name);
-        let (from, until, top, middle, foot) =
-            (x(measure.part.from), x(measure.part.until), self.y, self.y + 4, self.y + 8);
+
+        let from = x(measure.part.from);
+        let until = x(measure.part.until);
+        let top = self.y;
+        let middle = top + 4;
+        let foot = top + 8;
         self.shapes.push(html! {
             g class=(measure.name) {
                 line x1=(from) x2=(until) y1=(middle) y2=(middle) {}
                 line x1=(from) x2=(from) y1=(top) y2=(foot) {}
                 @if measure.open {
-                    svg x=(until) y=(middle) width="1" height="1" overflow="visible" { path.head d="M-7 -5L0 0L-7 5" {} }
+                    svg x=(until) y=(middle) width="1" height="1" overflow="visible" {
+                        path.head d="M-7 -5L0 0L-7 5" {}
+                    }
                 } @else {
                     line x1=(until) x2=(until) y1=(top) y2=(foot) {}
                 }
@@ -168,55 +205,54 @@ impl Sheet {
             let y = self.y;
             strips
                 .push(html! { @for (state, part) in &server.stood { (strip(*state, *part, y)) } });
-            self.y += STRIP + GAP;
+            self.y += STRIP_HEIGHT + GAP;
         }
         if let Some(two) = two {
-            self.shapes.push(html! { rect.both x=(x(two.part.from)) width=(wide(two.part)) y=(top) height=(self.y - top) {} });
+            self.shapes.push(html! {
+                rect.both x=(x(two.part.from)) width=(width_percent(two.part)) y=(top)
+                    height=(self.y - top) {}
+            });
         }
         self.shapes.append(&mut strips);
     }
 }
 
-/// One path around all columns.
+/// Returns the SVG path around the bars of a histogram. Neighbours of equal height are merged.
 fn outline(columns: &[f64]) -> String {
+    let tops: Vec<u8> = columns.iter().copied().map(bar_top).collect();
+
     let mut path = String::from("M0 100");
-    let mut same = (100, 0);
-    let mut draw = |(top, run): (u8, usize)| {
-        if run > 0 {
-            let _ = write!(path, "V{top}h{run}");
-        }
-    };
-    for column in columns {
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "from 0 to 100"
-        )]
-        let height = (column * 100.0).round() as u8;
-        // One write among thousands is still to be seen.
-        let top = if *column > 0.0 { 100 - height.clamp(12, 100) } else { 100 };
-        if top == same.0 {
-            same.1 += 1;
-        } else {
-            draw(same);
-            same = (top, 1);
-        }
+    for run in tops.chunk_by(PartialEq::eq) {
+        let _ = write!(path, "V{}h{}", run[0], run.len());
     }
-    draw(same);
     path.push_str("V100z");
     path
 }
 
-/// Height and filling distinguish states, colour only helps.
+/// Returns the y coordinate of a bar's top, from 0 (full height) to 100 (empty).
+fn bar_top(fraction: f64) -> u8 {
+    // One write among thousands must still be visible.
+    const MIN_HEIGHT: u8 = 12;
+
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "from 0 to 100")]
+    let height = (fraction * 100.0).round() as u8;
+    if fraction > 0.0 { 100 - height.clamp(MIN_HEIGHT, 100) } else { 100 }
+}
+
+/// Draws one state of a server. Height and fill distinguish the states; colour only helps.
 fn strip(state: State, part: Part, y: u32) -> Markup {
-    let (from, wide) = (x(part.from), wide(part));
+    let from = x(part.from);
+    let wide = width_percent(part);
     html! {
         @match state {
-            State::Writable => rect.writable x=(from) width=(wide) y=(y) height=(STRIP) {},
-            State::Refusing => rect.framed x=(from) width=(wide) y=(y) height=(STRIP) fill="url(#refusing)" {},
+            State::Writable => rect.writable x=(from) width=(wide) y=(y) height=(STRIP_HEIGHT) {},
+            State::Refusing => rect.framed x=(from) width=(wide) y=(y) height=(STRIP_HEIGHT)
+                fill="url(#refusing)" {},
             State::Replica => rect.replica x=(from) width=(wide) y=(y + 4) height="4" {},
-            State::Unlinked => rect.framed x=(from) width=(wide) y=(y + 3) height="6" fill="url(#unlinked)" {},
-            State::Silent => line.silent x1=(from) x2=(x(part.until)) y1=(y + STRIP / 2) y2=(y + STRIP / 2) {},
+            State::Unlinked => rect.framed x=(from) width=(wide) y=(y + 3) height="6"
+                fill="url(#unlinked)" {},
+            State::Silent => line.silent x1=(from) x2=(x(part.until))
+                y1=(y + STRIP_HEIGHT / 2) y2=(y + STRIP_HEIGHT / 2) {},
         }
     }
 }
@@ -233,23 +269,26 @@ fn marker(kind: EventKind) -> (&'static str, &'static str) {
     }
 }
 
-fn top_of(flag: &Flag) -> u32 {
-    2 + u32::try_from(flag.row).unwrap_or(u32::MAX) * TEXT
+fn flag_top(flag: &Flag) -> u32 {
+    2 + u32::try_from(flag.row).unwrap_or(u32::MAX) * LINE_HEIGHT
 }
 
-fn line_of(flag: &Flag, bottom: u32) -> Markup {
+fn flag_line(flag: &Flag, bottom: u32) -> Markup {
     let at = x(flag.label.at);
-    html! { line class=(marker(flag.kind).0) x1=(at) x2=(at) y1=(top_of(flag) + 7) y2=(bottom) {} }
+    html! {
+        line class=(marker(flag.kind).0) x1=(at) x2=(at) y1=(flag_top(flag) + 7) y2=(bottom) {}
+    }
 }
 
-/// The text with a sign of its own at the head of the line.
-fn text_of(flag: &Flag) -> Markup {
+/// Draws an event's marker and label at the top of its line.
+fn flag_label(flag: &Flag) -> Markup {
     let (class, sign) = marker(flag.kind);
-    let (anchor, beside) = if flag.label.ends { ("end", -BESIDE) } else { ("start", BESIDE) };
+    let (anchor, offset) = if flag.label.ends { ("end", -BESIDE) } else { ("start", BESIDE) };
     html! {
-        svg class=(class) x=(x(flag.label.at)) y=(top_of(flag) + 7) width="1" height="1" overflow="visible" {
+        svg class=(class) x=(x(flag.label.at)) y=(flag_top(flag) + 7) width="1" height="1"
+            overflow="visible" {
             path d=(sign) {}
-            text x=(beside) y="4.5" text-anchor=(anchor) { (plain(&flag.label.text)) }
+            text x=(offset) y="4.5" text-anchor=(anchor) { (plain(&flag.label.text)) }
         }
     }
 }

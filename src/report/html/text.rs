@@ -20,9 +20,10 @@ const STRESSED: [&str; 9] = [
     "TWO MASTERS",
 ];
 
-/// The text with what stands between backticks as code.
+/// Renders text, with the parts between backticks as code.
 pub(super) fn prose(text: &str) -> Markup {
-    let (mut parts, mut rest) = (Vec::new(), text);
+    let mut parts = Vec::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once('`')
         && let Some((code, after)) = after.split_once('`')
     {
@@ -32,18 +33,18 @@ pub(super) fn prose(text: &str) -> Markup {
     html! { @for (before, code) in parts { (before) code { (code) } } (rest) }
 }
 
-/// The same as a whole sentence, with a capital letter and a full stop.
+/// Renders text like [`prose`], with a capital letter and a full stop.
 pub(super) fn sentence(text: &str) -> Markup {
     let text = text.trim_end();
     html! { (prose(&capitalized(text))) @if !text.ends_with(['.', ':', '!', '?', '…']) { "." } }
 }
 
-/// The text for a place that allows no markup.
+/// Removes the backticks, for places that allow no markup.
 pub(super) fn plain(text: &str) -> String {
     text.replace('`', "")
 }
 
-/// A line of the table of events without its capitals.
+/// Converts the stressed words in a line of the events table to lower case.
 pub(super) fn unstressed(text: &str) -> String {
     STRESSED.iter().fold(text.to_owned(), |text, words| text.replace(words, &words.to_lowercase()))
 }
@@ -53,8 +54,8 @@ pub(super) fn place(place: &Place) -> Markup {
     html! { code.place { (nearby(&place.file)) @if place.line > 0 { ":" (place.line) } } }
 }
 
-/// Named values. Neighbours with the same name share it. Logs, YAML and commands keep every
-/// character.
+/// Renders named values as a definition list. Neighbours with the same name share it. Logs, YAML
+/// and commands keep every character.
 pub(super) fn facts(rows: &[(&str, String)]) -> Markup {
     html! {
         @if !rows.is_empty() {

@@ -1,7 +1,8 @@
-//! A target that writes each call, its answer and its time into the evidence; steps log nothing.
+//! Wraps a target and records each call, its result and its duration in the evidence, so that steps
+//! need not log anything.
 //!
-//! Waits look many times a second: a look that saw the same as the one before is counted, not
-//! written again.
+//! Waiting steps poll many times a second. A poll with the same result as the previous one is
+//! counted instead of being written again.
 
 use super::Evidence;
 use crate::{
@@ -29,19 +30,19 @@ use tokio::{
 };
 
 /// Bytes of a command's output that go into the timeline.
-const SHOWN: usize = 4096;
+const MAX_OUTPUT_BYTES: usize = 4096;
 
 /// Changes objects before they are applied.
 type Prepare = Box<dyn Fn(&[Object]) -> Vec<Object> + Send + Sync>;
 
 /// A log stream that teaches the redactor the secrets in each complete line.
-struct Learning {
+struct SecretScanningLog {
     log: Pin<Box<dyn AsyncRead + Send>>,
     evidence: Evidence,
     pending: Vec<u8>,
 }
 
-impl AsyncRead for Learning {
+impl AsyncRead for SecretScanningLog {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -51,10 +52,12 @@ impl AsyncRead for Learning {
         ready!(self.log.as_mut().poll_read(context, buffer))?;
         let new = &buffer.filled()[before..];
         self.pending.extend_from_slice(new);
-        if let Some(unfinished) =
-            new.iter().rev().position(|byte| *byte == b'\n').or(new.is_empty().then_some(0))
-        {
-            let complete = self.pending.len() - unfinished;
+
+        // An empty read is the end of the log, which completes its last line.
+        let unfinished_bytes =
+            if new.is_empty() { Some(0) } else { new.iter().rev().position(|byte| *byte == b'\n') };
+        if let Some(unfinished_bytes) = unfinished_bytes {
+            let complete = self.pending.len() - unfinished_bytes;
             self.evidence.redactor().learn_from_output(&self.pending[..complete]);
             self.pending.drain(..complete);
         }
@@ -62,13 +65,13 @@ impl AsyncRead for Learning {
     }
 }
 
-/// Decorates a target.
+/// A target that records every call of the target that it wraps.
 pub struct Recorded<T: ?Sized> {
     inner: Arc<T>,
     evidence: Evidence,
-    /// What the scenario may do.
+    /// The kinds of calls that the scenario is allowed to make.
     manner: Manner,
-    /// What each look saw last, and how many saw the same since.
+    /// The last result of each poll, and how often it has been repeated since.
     seen: Mutex<HashMap<String, (Value, u64)>>,
     prepare: Prepare,
 }
@@ -93,47 +96,53 @@ impl<T: Target + ?Sized> Recorded<T> {
         Self { prepare: Box::new(prepare), ..self }
     }
 
-    /// Notes a look unless it saw what the one before saw.
+    /// Records a poll, unless its result is the same as last time.
     fn record_read<V, E: Display + std::error::Error>(
         &self,
         verb: &str,
-        of: Value,
+        subject: Value,
         began: Instant,
         result: &Result<V, E>,
         answer: impl Fn(&V) -> Value,
     ) {
-        let saw = match result {
+        let observed = match result {
             Ok(value) => answer(value),
             Err(error) => chain(error).into(),
         };
-        let key = format!("{verb} {of}");
+
+        let key = format!("{verb} {subject}");
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let same = match seen.get_mut(&key) {
-            Some((last, same)) if *last == saw => {
-                *same += 1;
+        let repeats = match seen.get_mut(&key) {
+            Some((last, repeats)) if *last == observed => {
+                *repeats += 1;
                 return;
             }
-            Some((_, same)) => *same,
+            Some((_, repeats)) => *repeats,
             None => 0,
         };
-        seen.insert(key, (saw, 0));
+        seen.insert(key, (observed, 0));
         drop(seen);
-        let of =
-            if same == 0 { of } else { json!({"of": of, "looks_that_saw_the_same_before": same}) };
-        self.note(verb, of, began, result, answer);
+
+        let subject = if repeats == 0 {
+            subject
+        } else {
+            json!({"of": subject, "looks_that_saw_the_same_before": repeats})
+        };
+        self.note(verb, subject, began, result, answer);
     }
 
-    /// Notes a call that has ended.
+    /// Records a finished call.
     fn note<V, E: Display + std::error::Error>(
         &self,
         verb: &str,
-        of: Value,
+        subject: Value,
         began: Instant,
         result: &Result<V, E>,
         answer: impl FnOnce(&V) -> Value,
     ) {
-        let mut call = json!({"verb": verb, "took_ms": (began.elapsed().as_secs_f64() * 10_000.0).round() / 10.0});
-        call["of"] = of;
+        let took_ms = (began.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
+        let mut call = json!({"verb": verb, "took_ms": took_ms});
+        call["of"] = subject;
         match result {
             Ok(value) => call["answer"] = answer(value),
             Err(error) => call["error"] = chain(error).into(),
@@ -155,12 +164,12 @@ fn chain(error: &dyn std::error::Error) -> String {
 }
 
 /// The start of a command's output. Secrets are taken out first, because the cut could split one.
-fn shown(redactor: &Redactor, bytes: &[u8]) -> Value {
-    let start = &bytes[..bytes.len().min(4 * SHOWN)];
+fn output_excerpt(redactor: &Redactor, bytes: &[u8]) -> Value {
+    let start = &bytes[..bytes.len().min(4 * MAX_OUTPUT_BYTES)];
     redactor.learn_from_output(start);
     let clean = redactor.bytes(start);
-    let text = String::from_utf8_lossy(&clean[..clean.len().min(SHOWN)]).into_owned();
-    if bytes.len().max(clean.len()) > SHOWN {
+    let text = String::from_utf8_lossy(&clean[..clean.len().min(MAX_OUTPUT_BYTES)]).into_owned();
+    if bytes.len().max(clean.len()) > MAX_OUTPUT_BYTES {
         json!({"text": text, "cut_from_bytes": bytes.len()})
     } else {
         text.into()
@@ -177,7 +186,8 @@ fn nothing<V>(_: &V) -> Value {
 
 fn process(process: &Process) -> Value {
     let Process { pod_uid, restarts, started } = process;
-    json!({"pod_uid": pod_uid, "restarts": restarts, "started": crate::base::time::rfc3339(*started)})
+    let started = crate::base::time::rfc3339(*started);
+    json!({"pod_uid": pod_uid, "restarts": restarts, "started": started})
 }
 
 #[deny(
@@ -224,7 +234,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn get(&self, key: &ObjectKey) -> Result<Option<Value>, TargetError> {
         let began = Instant::now();
         let result = self.inner.get(key).await;
-        // Waits look at objects many times a second; the status is what they look for.
+        // Waiting steps poll objects many times a second, and are interested in their status.
         self.record_read("get", key.to_string().into(), began, &result, |object| {
             object.as_ref().map_or(Value::Null, |object| object["status"].clone())
         });
@@ -252,8 +262,9 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("delete", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.delete(key, grace).await;
-        let of = json!({"object": key.to_string(), "grace_seconds": grace.map(|grace| grace.as_secs_f64())});
-        self.note("delete", of, began, &result, nothing);
+        let grace_seconds = grace.map(|grace| grace.as_secs_f64());
+        let subject = json!({"object": key.to_string(), "grace_seconds": grace_seconds});
+        self.note("delete", subject, began, &result, nothing);
         result
     }
 
@@ -266,12 +277,16 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError> {
-        let default_class = || patch["metadata"]["annotations"].get(DEFAULT_CLASS).is_some();
-        let of_the_cluster = key.kind == "Node" || key.kind == "StorageClass" && default_class();
-        self.manner
-            .may("patch", if of_the_cluster { Manner::Disturbs } else { Manner::Changes })?;
+        let sets_default_class = key.kind == "StorageClass"
+            && patch["metadata"]["annotations"].get(DEFAULT_CLASS).is_some();
+        let is_cluster_wide = key.kind == "Node" || sets_default_class;
+        let needed = if is_cluster_wide { Manner::Disturbs } else { Manner::Changes };
+        self.manner.may("patch", needed)?;
+
         let began = Instant::now();
-        self.evidence.secrets_of(&json!([patch, {"kind": key.kind, "data": patch["data"], "stringData": patch["stringData"]}]));
+        let as_object =
+            json!({"kind": key.kind, "data": patch["data"], "stringData": patch["stringData"]});
+        self.evidence.secrets_of(&json!([patch, as_object]));
         let result = self.inner.patch(key, patch).await;
         self.note(
             "patch",
@@ -293,15 +308,13 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let redactor = self.evidence.redactor();
         redactor.learn_from_output(command.join(" ").as_bytes());
         let result = self.inner.exec(container, command, stdin).await;
-        let of =
+        let subject =
             json!({"container": name(container), "command": command, "stdin_bytes": stdin.len()});
-        self.note(
-            "exec",
-            of,
-            began,
-            &result,
-            |output| json!({"code": output.code, "stdout": shown(redactor, &output.stdout), "stderr": shown(redactor, &output.stderr)}),
-        );
+        self.note("exec", subject, began, &result, |output| {
+            let stdout = output_excerpt(redactor, &output.stdout);
+            let stderr = output_excerpt(redactor, &output.stderr);
+            json!({"code": output.code, "stdout": stdout, "stderr": stderr})
+        });
         result
     }
 
@@ -344,7 +357,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.follow_logs(container).await;
         let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
         self.note("follow_logs", name(container), began, &noted, nothing);
-        Ok(Box::pin(Learning {
+        Ok(Box::pin(SecretScanningLog {
             log: result?,
             evidence: self.evidence.clone(),
             pending: Vec::new(),
@@ -413,8 +426,9 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("cut", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.cut(links, lost).await;
-        let of = json!({ "links": links.iter().map(Link::to_string).collect::<Vec<_>>(), "lost": lost.to_string() });
-        self.note("cut", of, began, &result, nothing);
+        let names: Vec<String> = links.iter().map(Link::to_string).collect();
+        let subject = json!({ "links": names, "lost": lost.to_string() });
+        self.note("cut", subject, began, &result, nothing);
         result
     }
 
