@@ -1,4 +1,6 @@
-//! Versions of a folder as git keeps them; it changes no file, index or branch of the repository.
+//! Reads the versions of a repository with `git`. A version is a commit or a tree, named by its id.
+//!
+//! No file, index or branch of the repository is changed.
 
 use crate::manifest::normal;
 use std::{
@@ -9,34 +11,37 @@ use std::{
     process::{Command, Output},
 };
 
-/// The name of the index, which git takes from here.
-const INDEX: &str = "GIT_INDEX_FILE";
-/// What git says of a submodule and of a symbolic link instead of permissions.
-const SUBMODULE: &str = "160000";
-const LINK: &str = "120000";
+/// The environment variable from which git takes the path of its index.
+const INDEX_VARIABLE: &str = "GIT_INDEX_FILE";
+/// The file mode that git lists for a submodule.
+const SUBMODULE_MODE: &str = "160000";
+/// The file mode that git lists for a symbolic link.
+const LINK_MODE: &str = "120000";
+/// The subcommand follows the arguments `-C FOLDER -c OPTION` of [`Repository::git`].
+const SUBCOMMAND_POSITION: usize = 4;
 
-/// Git does not give a version.
+/// Why a version could not be read from git.
 #[derive(Debug, thiserror::Error)]
 pub enum VersionError {
-    /// There is no git.
+    /// The program `git` cannot be started.
     #[error("git cannot be started; install it")]
     NoGit(#[source] io::Error),
     /// The folder is in no repository, or not in one that this user may read.
     #[error("the current folder is in no git repository that can be read: {0}")]
     NoRepository(String),
-    /// No commit has that name here.
+    /// The repository has no commit of this name.
     #[error(
         "this repository has no commit {0}\nIf it is a shallow clone, get the history first: `git \
          fetch --unshallow origin BRANCH`. In GitHub Actions, give `actions/checkout` the option \
          `fetch-depth: 0`."
     )]
     Unknown(String),
-    /// Git refused something else.
+    /// A git command failed for another reason.
     #[error("git {doing} failed: {words}")]
     Refused {
         /// The subcommand.
         doing: String,
-        /// Its words.
+        /// Git's error message.
         words: String,
     },
     /// A version cannot be written to a folder of its own.
@@ -44,29 +49,32 @@ pub enum VersionError {
     Unwritable(#[from] io::Error),
 }
 
-/// A repository, seen from a folder in it.
+/// A git repository, and the folder in it from which it was opened.
 #[derive(Clone, Debug)]
 pub struct Repository {
+    /// The top folder of the working tree.
     pub(crate) top: PathBuf,
-    /// The way from there to the folder.
+    /// The folder from which the repository was opened, relative to its top.
     pub below: PathBuf,
-    /// It is in another one, of which a hook's variables speak.
+    /// In a git hook, `GIT_DIR` and similar variables describe the outer repository. Commands for a
+    /// submodule must not inherit them.
     is_submodule: bool,
 }
 
 impl Repository {
-    /// The repository that a folder is in.
+    /// Opens the repository that contains `folder`.
     ///
     /// # Errors
-    /// There is none, or no git.
+    /// The folder is in no repository, or git cannot be started.
     pub fn of(folder: &Path) -> Result<Self, VersionError> {
         let mut command = Command::new("git");
         command.arg("-C").arg(folder).args(["rev-parse", "--show-toplevel", "--show-prefix"]);
         let output = command.output().map_err(VersionError::NoGit)?;
         if !output.status.success() {
-            return Err(VersionError::NoRepository(words(&output)));
+            return Err(VersionError::NoRepository(error_message(&output)));
         }
-        let mut lines = output.stdout.split(|byte| *byte == b'\n').map(path);
+
+        let mut lines = output.stdout.split(|byte| *byte == b'\n').map(to_path);
         Ok(Self {
             top: lines.next().unwrap_or_default(),
             below: lines.next().unwrap_or_default(),
@@ -74,9 +82,9 @@ impl Repository {
         })
     }
 
+    /// Builds a git command that prints file names unquoted and never prompts for input.
     fn git(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("git");
-        // Names as they are, and no question that nobody answers.
         command
             .arg("-C")
             .arg(&self.top)
@@ -84,72 +92,68 @@ impl Repository {
             .args(arguments)
             .env("GIT_TERMINAL_PROMPT", "0");
         if self.is_submodule {
-            for name in ["GIT_DIR", "GIT_WORK_TREE", INDEX] {
+            for name in ["GIT_DIR", "GIT_WORK_TREE", INDEX_VARIABLE] {
                 command.env_remove(name);
             }
         }
         command
     }
 
-    fn answer(&self, arguments: &[&str]) -> Result<Vec<u8>, VersionError> {
-        done(&mut self.git(arguments))
+    /// Runs git and returns its standard output.
+    fn run_git(&self, arguments: &[&str]) -> Result<Vec<u8>, VersionError> {
+        run(&mut self.git(arguments))
     }
 
-    /// The commit of that name.
+    /// Returns the id of the commit that `name` refers to.
     ///
     /// # Errors
-    /// There is none here.
+    /// The repository has no such commit.
     pub fn commit(&self, name: &str) -> Result<String, VersionError> {
-        let found = self.answer(&[
-            "rev-parse",
-            "--verify",
-            "--quiet",
-            "--end-of-options",
-            &format!("{name}^{{commit}}"),
-        ]);
-        found.map(|id| text(&id)).map_err(|_| VersionError::Unknown(name.to_owned()))
+        let revision = format!("{name}^{{commit}}");
+        let id = self
+            .run_git(&["rev-parse", "--verify", "--quiet", "--end-of-options", &revision])
+            .map_err(|_| VersionError::Unknown(name.to_owned()))?;
+        Ok(trimmed_text(&id))
     }
 
-    /// Where two commits part; `None` where that is unknown, as in a shallow clone.
+    /// Returns the merge base of two commits, or `None` if it is unknown, as in a shallow clone.
     #[must_use]
     pub fn fork(&self, one: &str, other: &str) -> Option<String> {
-        self.answer(&["merge-base", one, other])
-            .ok()
-            .map(|id| text(&id))
-            .filter(|id| !id.is_empty())
+        let output = self.run_git(&["merge-base", one, other]).ok()?;
+        let id = trimmed_text(&output);
+        if id.is_empty() { None } else { Some(id) }
     }
 
-    /// What `git commit` would commit.
+    /// Returns the id of the tree that `git commit` would commit.
     ///
     /// # Errors
-    /// Some of it is still in conflict.
+    /// The index has an unresolved conflict.
     pub fn staged(&self) -> Result<String, VersionError> {
-        self.answer(&["write-tree"]).map(|id| text(&id))
+        self.run_git(&["write-tree"]).map(|id| trimmed_text(&id))
     }
 
-    /// How many files that git knows have changes that are not committed.
+    /// Counts the tracked files that have uncommitted changes.
     ///
     /// # Errors
-    /// Git does not say.
+    /// Git fails.
     pub fn uncommitted(&self) -> Result<usize, VersionError> {
-        Ok(names(&self.answer(&["diff", "--name-only", "-z", "HEAD"])?).count())
+        let output = self.run_git(&["diff", "--name-only", "-z", "HEAD"])?;
+        Ok(split_at_nul(&output).count())
     }
 
-    /// The files that differ between two versions; a moved one is there with both names.
+    /// Returns the files that differ between two versions. A moved file is listed under both names.
     ///
     /// # Errors
-    /// Git does not say.
+    /// Git fails.
     pub fn changed(&self, from: &str, to: &str) -> Result<Vec<PathBuf>, VersionError> {
-        Ok(names(&self.answer(&["diff", "--name-only", "--no-renames", "-z", from, to])?)
-            .map(path)
-            .collect())
+        let output = self.run_git(&["diff", "--name-only", "--no-renames", "-z", from, to])?;
+        Ok(split_at_nul(&output).map(to_path).collect())
     }
 
-    /// The files of this name that git knows, in any folder.
+    /// Returns the tracked files of this name, in any folder.
     pub(crate) fn files_named(&self, name: &str) -> Result<Vec<PathBuf>, VersionError> {
-        Ok(names(&self.answer(&["ls-files", "-z", "--", &format!(":(glob)**/{name}")])?)
-            .map(path)
-            .collect())
+        let output = self.run_git(&["ls-files", "-z", "--", &format!(":(glob)**/{name}")])?;
+        Ok(split_at_nul(&output).map(to_path).collect())
     }
 
     /// Whether nothing was ever committed.
@@ -158,65 +162,46 @@ impl Repository {
         self.commit("HEAD").is_err()
     }
 
-    /// A version without any file.
+    /// Returns the id of the empty tree, a version without any file.
     ///
     /// # Errors
-    /// Git does not say.
+    /// Git fails.
     pub fn nothing(&self) -> Result<String, VersionError> {
-        self.answer(&["hash-object", "-t", "tree", "/dev/null"]).map(|id| text(&id))
+        self.run_git(&["hash-object", "-t", "tree", "/dev/null"]).map(|id| trimmed_text(&id))
     }
 
-    /// Writes the files of a version into an empty folder, and gives what is left out.
+    /// Writes the files of a version into an empty folder. Returns the submodules and links that
+    /// had to be left out.
     ///
     /// # Errors
-    /// Git refuses, or the files cannot be written.
+    /// Git fails, or the files cannot be written.
     pub fn write(&self, version: &str, folder: &Path) -> Result<Vec<LeftOut>, VersionError> {
         fs::create_dir_all(folder)?;
-        let index = tempfile::Builder::new().prefix("redis-conformance-index").tempdir()?;
-        let index = index.path().join("index");
-        done(self.git(&["read-tree", "--end-of-options", version]).env(INDEX, &index))?;
-        let mut prefix = folder.as_os_str().to_owned();
-        prefix.push("/");
-        done(
-            self.git(&["checkout-index", "--all", "--force"])
-                .arg("--prefix")
-                .arg(&prefix)
-                .env(INDEX, &index),
-        )?;
+
+        // A temporary index keeps the user's own unchanged.
+        let index_folder = tempfile::Builder::new().prefix("redis-conformance-index").tempdir()?;
+        let index = index_folder.path().join("index");
+        self.check_out(version, folder, &index)?;
+
+        let entries = run(self.git(&["ls-files", "--stage", "-z"]).env(INDEX_VARIABLE, &index))?;
         let mut left_out = Vec::new();
-        for entry in names(&done(self.git(&["ls-files", "--stage", "-z"]).env(INDEX, &index))?) {
+        for entry in split_at_nul(&entries) {
             // `MODE ID STAGE<tab>PATH`
             let mut parts = entry.splitn(2, |byte| *byte == b'\t');
-            let (about, name) =
-                (text(parts.next().unwrap_or_default()), path(parts.next().unwrap_or_default()));
-            let there = folder.join(&name);
-            match about.split_once(' ') {
-                Some((SUBMODULE, rest)) => {
-                    let id = rest.split(' ').next().unwrap_or_default();
-                    let module = Self {
-                        top: self.top.join(&name),
-                        below: PathBuf::new(),
-                        is_submodule: true,
-                    };
-                    if module.top.join(".git").exists() && module.commit(id).is_ok() {
-                        let inner = module.write(id, &there)?;
-                        left_out.extend(inner.into_iter().map(|left_out| LeftOut {
-                            path: name.join(&left_out.path),
-                            ..left_out
-                        }));
-                    } else {
-                        left_out.push(LeftOut {
-                            path: name,
-                            why: "is a submodule that is not here: get it by `git submodule \
-                                  update --init`",
-                        });
-                    }
+            let attributes = trimmed_text(parts.next().unwrap_or_default());
+            let path = to_path(parts.next().unwrap_or_default());
+            let copy = folder.join(&path);
+
+            match attributes.split_once(' ') {
+                Some((SUBMODULE_MODE, id_and_stage)) => {
+                    let id = id_and_stage.split(' ').next().unwrap_or_default();
+                    left_out.extend(self.write_submodule(path, id, &copy)?);
                 }
                 // The files of this machine are no part of the version.
-                Some((LINK, _)) if leads_out(&there, folder)? => {
-                    fs::remove_file(&there)?;
+                Some((LINK_MODE, _)) if is_link_to_outside(&copy, folder)? => {
+                    fs::remove_file(&copy)?;
                     left_out.push(LeftOut {
-                        path: name,
+                        path,
                         why: "is a link that leads out of the repository, and was not followed",
                     });
                 }
@@ -225,22 +210,64 @@ impl Repository {
         }
         Ok(left_out)
     }
+
+    /// Reads a version into the file `index`, and writes its files from there into `folder`.
+    fn check_out(&self, version: &str, folder: &Path, index: &Path) -> Result<(), VersionError> {
+        run(self.git(&["read-tree", "--end-of-options", version]).env(INDEX_VARIABLE, index))?;
+
+        let mut prefix = folder.as_os_str().to_owned();
+        prefix.push("/");
+        let mut checkout = self.git(&["checkout-index", "--all", "--force"]);
+        checkout.arg("--prefix").arg(&prefix).env(INDEX_VARIABLE, index);
+        run(&mut checkout)?;
+        Ok(())
+    }
+
+    /// Writes the commit `id` of the submodule at `path` into `folder`. Returns the files that were
+    /// left out, or the submodule itself if this clone does not have that commit.
+    fn write_submodule(
+        &self,
+        path: PathBuf,
+        id: &str,
+        folder: &Path,
+    ) -> Result<Vec<LeftOut>, VersionError> {
+        let submodule =
+            Self { top: self.top.join(&path), below: PathBuf::new(), is_submodule: true };
+        let has_commit = submodule.top.join(".git").exists() && submodule.commit(id).is_ok();
+        if !has_commit {
+            let why = "is a submodule that is not here: get it by `git submodule update --init`";
+            return Ok(vec![LeftOut { path, why }]);
+        }
+
+        let mut left_out = submodule.write(id, folder)?;
+        for entry in &mut left_out {
+            entry.path = path.join(&entry.path);
+        }
+        Ok(left_out)
+    }
 }
 
-/// Whether a link leads out of the folder. One that leads nowhere now may do so where the run
-/// happens.
-fn leads_out(link: &Path, folder: &Path) -> io::Result<bool> {
-    let target = link.canonicalize().or_else(|_| {
-        let beside = link.parent().unwrap_or(folder).canonicalize()?;
-        Ok::<_, io::Error>(normal(&beside.join(fs::read_link(link)?)))
-    });
-    Ok(link.is_symlink() && !target?.starts_with(folder.canonicalize()?))
+/// Whether `link` is a symbolic link to a path outside `folder`. A dangling link counts too,
+/// because its target may exist where the run happens.
+fn is_link_to_outside(link: &Path, folder: &Path) -> io::Result<bool> {
+    if !link.is_symlink() {
+        return Ok(false);
+    }
+
+    let target = match link.canonicalize() {
+        Ok(target) => target,
+        Err(_) => {
+            let parent = link.parent().unwrap_or(folder).canonicalize()?;
+            normal(&parent.join(fs::read_link(link)?))
+        }
+    };
+    Ok(!target.starts_with(folder.canonicalize()?))
 }
 
-/// Something of a version that is not in its folder.
+/// A submodule or link of a version that [`Repository::write`] has left out.
 #[derive(Clone, Debug)]
 pub struct LeftOut {
-    /// What, from the top of the repository.
+    /// Its path, relative to the top of the repository.
     pub path: PathBuf,
     why: &'static str,
 }
@@ -251,28 +278,33 @@ impl fmt::Display for LeftOut {
     }
 }
 
-fn done(command: &mut Command) -> Result<Vec<u8>, VersionError> {
+/// Runs a command that [`Repository::git`] has built, and returns its standard output.
+fn run(command: &mut Command) -> Result<Vec<u8>, VersionError> {
     let output = command.output().map_err(VersionError::NoGit)?;
     if output.status.success() {
         return Ok(output.stdout);
     }
-    let doing = command.get_args().nth(4).unwrap_or_default().to_string_lossy().into_owned();
-    Err(VersionError::Refused { doing, words: words(&output) })
+
+    let subcommand = command.get_args().nth(SUBCOMMAND_POSITION).unwrap_or_default();
+    Err(VersionError::Refused {
+        doing: subcommand.to_string_lossy().into_owned(),
+        words: error_message(&output),
+    })
 }
 
-fn words(output: &Output) -> String {
+fn error_message(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("fatal: ").to_owned()
 }
 
-fn text(bytes: &[u8]) -> String {
+fn trimmed_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).trim().to_owned()
 }
 
-fn path(bytes: &[u8]) -> PathBuf {
+fn to_path(bytes: &[u8]) -> PathBuf {
     OsStr::from_bytes(bytes).into()
 }
 
-/// What stands between the zeros.
-fn names(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
-    bytes.split(|byte| *byte == 0).filter(|name| !name.is_empty())
+/// Splits the output of a git command with `-z` into its entries.
+fn split_at_nul(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.split(|byte| *byte == 0).filter(|entry| !entry.is_empty())
 }

@@ -1,5 +1,9 @@
 //! Tries the change of each rule on a copy, and keeps it if the finding is gone and nothing got
 //! worse.
+//!
+//! This is the `fix` command. It reads the user's files into memory (`tree`), searches for fixes
+//! (`search`), and tests each one with `verify` (`trial`). The user's files change only at the end,
+//! and only with `--write`.
 
 mod outside;
 mod request;
@@ -8,7 +12,7 @@ mod tree;
 mod trial;
 
 use crate::{
-    config_file,
+    config_file::{self, Config},
     manifest::{
         LoadOptions,
         inventory::{Candidate, Deployment, Inventory},
@@ -33,56 +37,51 @@ use std::{
 use tokio_util::sync::CancellationToken;
 use tree::Tree;
 
-/// Searches for fixes, and writes them if that was asked for.
+/// Searches for fixes, and writes them if the user asked for that.
 pub(crate) async fn run(
     request: &Request<'_>,
     cancel: &CancellationToken,
 ) -> Result<Fixed, Problem> {
     let here = env::current_dir().context("the current folder cannot be read")?;
+    // Fails for a name that is unknown.
     request.what.names(&request.config)?;
-    let what = request.what.with_paths(|path| {
-        if path.is_absolute() {
-            Path::new(".").join(relative(&here, path))
-        } else {
-            path.to_owned()
-        }
-    });
-    let names = what.names_given().to_vec();
+
+    let given = request.what.with_paths(|path| made_relative(path, &here));
+    let names = given.names_given().to_vec();
     // The runs on a copy get the system's keys as flags, so that they read the copy's files.
-    let what = match (names.first(), what.manifests_given()) {
-        (Some(system), Some(_)) => what.of_system(system, &request.config),
-        _ => what.clone(),
+    let selection = match (names.first(), given.manifests_given()) {
+        (Some(system), Some(_)) => given.of_system(system, &request.config),
+        _ => given.clone(),
     };
-    let loading = what.load_options(&request.config);
-    let interrupted = || Problem {
-        exit: Exit::Interrupted,
-        error: anyhow::anyhow!("interrupted; no file was changed"),
+
+    let loading = selection.load_options(&request.config);
+    let loaded = cancel.run_until_cancelled(load_deployments(&selection, &loading)).await;
+    let Some(deployments) = loaded else {
+        return Err(Problem {
+            exit: Exit::Interrupted,
+            error: anyhow::anyhow!("interrupted; no file was changed"),
+        });
     };
-    let deployments = cancel
-        .run_until_cancelled(deployments(&what, &loading))
-        .await
-        .ok_or_else(interrupted)??;
-    let beside = if what.manifests_given().is_some() {
-        what.reads(&request.config)
-    } else {
-        what.shared_files().cloned().collect()
-    };
-    let original = Tree::read(
-        &here,
-        deployments.iter().flat_map(|deployment| deployment.sources(&loading)).chain(beside),
-    )?;
+    let deployments = deployments?;
+
+    let further_files = further_files(&selection, &request.config);
+    let sources = deployments.iter().flat_map(|deployment| deployment.sources(&loading));
+    let original = Tree::read(&here, sources.chain(further_files))?;
+
     let scratch = Scratch::create().context("there is no temporary folder")?;
-    let file = request
-        .config_file
-        .or(Some(Path::new(config_file::FILE)).filter(|file| file.exists()))
-        .map(|file| here.join(file));
-    let evidence = ["--evidence".to_owned(), here.join(&what.evidence).display().to_string()];
-    let options = |what: &Selection| [what.options(file.as_deref()), evidence.to_vec()].concat();
     let copies = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
+    let config_path = config_path(request).map(|file| here.join(file));
+    let options = verify_options(&selection.of_a_path(), config_path.as_deref(), &here);
+    let system = if selection.manifests_given().is_some() {
+        Some([names, verify_options(&selection, config_path.as_deref(), &here)].concat())
+    } else {
+        None
+    };
+
     let search = Search {
         request,
-        options: options(&what.of_a_path()),
-        system: what.manifests_given().map(|_| [names, options(&what)].concat()),
+        options,
+        system,
         outside: Outside::of(&deployments, &here, &copies, &loading),
         scratch: copies,
         here: here.clone(),
@@ -90,25 +89,39 @@ pub(crate) async fn run(
     };
     let targets =
         deployments.iter().map(|deployment| Target::of(deployment, request, &loading)).collect();
-    let (tree, mut fixed) = Box::pin(search.run(&original, targets, cancel)).await?;
+    let (fixed_tree, mut report) = Box::pin(search.run(&original, targets, cancel)).await?;
+
     if request.write && !cancel.is_cancelled() {
-        fixed.written = original.write(&tree)?.iter().map(|path| relative(&here, path)).collect();
+        let written = original.write(&fixed_tree)?;
+        report.written = written.iter().map(|path| relative(&here, path)).collect();
     }
-    Ok(fixed)
+    Ok(report)
 }
 
-async fn deployments(what: &Selection, options: &LoadOptions) -> Result<Vec<Deployment>, Problem> {
-    let named = || what.names_given().iter().map(PathBuf::from).collect();
-    let paths: Vec<PathBuf> =
-        if what.manifests.is_empty() { named() } else { what.manifests.clone() };
-    if !paths.iter().all(|path| path.exists()) || what.reads_standard_input() {
+/// Makes a path relative to `here`, so that it means the same in a copy of the files.
+fn made_relative(path: &Path, here: &Path) -> PathBuf {
+    if path.is_absolute() { Path::new(".").join(relative(here, path)) } else { path.to_owned() }
+}
+
+/// Loads the deployments at the paths that the user named.
+async fn load_deployments(
+    selection: &Selection,
+    options: &LoadOptions,
+) -> Result<Vec<Deployment>, Problem> {
+    let paths: Vec<PathBuf> = if selection.manifests.is_empty() {
+        selection.names_given().iter().map(PathBuf::from).collect()
+    } else {
+        selection.manifests.clone()
+    };
+    if !paths.iter().all(|path| path.exists()) || selection.reads_standard_input() {
         return Err(Problem::usage(
             "fix edits your files: name one file or folder, or a system with --manifests DIR",
         ));
     }
-    if !what.manifests.is_empty() {
+    if !selection.manifests.is_empty() {
         return Ok(vec![Candidate::of_paths(&paths, options).load(options).await]);
     }
+
     let inventory = Inventory::of(&paths, options).await.map_err(problem_of)?;
     if inventory.deployments.is_empty() {
         return Err(Problem {
@@ -117,4 +130,31 @@ async fn deployments(what: &Selection, options: &LoadOptions) -> Result<Vec<Depl
         });
     }
     Ok(inventory.deployments)
+}
+
+/// Returns the files that a copy needs besides the sources of the deployments.
+fn further_files(selection: &Selection, config: &Config) -> Vec<PathBuf> {
+    if selection.manifests_given().is_some() {
+        selection.reads(config)
+    } else {
+        selection.shared_files().cloned().collect()
+    }
+}
+
+/// Returns the file of `--config`, or else the default config file if it exists.
+fn config_path<'a>(request: &Request<'a>) -> Option<&'a Path> {
+    let default = Path::new(config_file::FILE);
+    match request.config_file {
+        Some(file) => Some(file),
+        None if default.exists() => Some(default),
+        None => None,
+    }
+}
+
+/// Returns the options of `verify` for a run on a copy. Evidence goes to the user's own folder.
+fn verify_options(selection: &Selection, config_path: Option<&Path>, here: &Path) -> Vec<String> {
+    let mut options = selection.options(config_path);
+    options.push("--evidence".to_owned());
+    options.push(here.join(&selection.evidence).display().to_string());
+    options
 }

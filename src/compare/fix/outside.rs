@@ -1,5 +1,7 @@
-//! The deployments outside the given paths that read the same files. A change is judged on their
-//! objects; they never run.
+//! Checks a fix against the deployments outside the given paths that read the same files.
+//!
+//! A fix to a kustomize base, for example, also changes the overlays that the user did not name.
+//! Such deployments never run: the change is judged on their rendered objects.
 
 use super::tree::Tree;
 use crate::{
@@ -20,90 +22,91 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The deployments that the user did not name, and that share files with the named ones.
 pub(super) struct Outside {
+    /// The user's current folder.
     here: PathBuf,
-    /// The folder for their copies.
+    /// The folder for the copies of these deployments.
     scratch: PathBuf,
-    /// Without the values and names that the command line gives its own charts.
+    /// Has none of the values and names that the command line gives to its own charts.
     loading: LoadOptions,
-    /// Each with the absolute paths that it is made from.
-    readers: Vec<(Candidate, BTreeSet<PathBuf>)>,
-    /// Why they could not be found.
+    readers: Vec<OutsideReader>,
+    /// A migration step that warns the user, if the search for these deployments failed.
     not_searched: Option<String>,
+}
+
+/// One of these deployments.
+struct OutsideReader {
+    candidate: Candidate,
+    /// The absolute paths of the files and folders that it is made from.
+    sources: BTreeSet<PathBuf>,
 }
 
 /// A change that passed the guard on the deployment of its finding.
 pub(super) struct Change<'c> {
+    /// The finding that the change fixes.
     pub(super) fixed: &'c Finding,
     pub(super) edits: &'c [Edit],
-    /// Before and after it.
-    pub(super) trees: [&'c Tree; 2],
-    pub(super) sets: [&'c ManifestSet; 2],
+    pub(super) files_before: &'c Tree,
+    pub(super) files_after: &'c Tree,
+    /// The rendered objects of that deployment.
+    pub(super) objects_before: &'c ManifestSet,
+    pub(super) objects_after: &'c ManifestSet,
+    /// The guard's result for that deployment.
     pub(super) passed: &'c Passed,
 }
 
-fn has(sources: &BTreeSet<PathBuf>, path: &Path) -> bool {
-    path.ancestors().any(|above| sources.contains(above))
-}
-
 impl Outside {
-    /// Searches the Git repository of these deployments, or without one the folder that holds their
-    /// files, if that is in `here`.
+    /// Finds the deployments that share files with the `named` ones.
     pub(super) fn of(
-        own: &[Deployment],
+        named: &[Deployment],
         here: &Path,
         scratch: &Path,
         options: &LoadOptions,
     ) -> Self {
-        let absolute = |path: &Path| normal(&here.join(path));
-        let sources: BTreeSet<PathBuf> =
-            own.iter().flat_map(|one| one.sources(options)).map(|path| absolute(&path)).collect();
-        let above = || {
-            own.iter().take(1).flat_map(|one| {
-                absolute(one.candidate.path()).ancestors().map(Path::to_owned).collect::<Vec<_>>()
-            })
-        };
-        let holds_all = |folder: &PathBuf| {
-            folder.is_dir()
-                && folder.starts_with(here)
-                && sources.iter().all(|path| path.starts_with(folder))
-        };
-        let top =
-            above().find(|folder| folder.join(".git").exists()).or_else(|| above().find(holds_all));
+        let named_sources: BTreeSet<PathBuf> = named
+            .iter()
+            .flat_map(|deployment| deployment.sources(options))
+            .map(|path| absolute(here, &path))
+            .collect();
         let charts = ChartOptions {
             offline: options.charts.offline,
             cache: options.charts.cache.clone(),
             ..ChartOptions::default()
         };
         let loading = LoadOptions::new(charts, options.trust.clone());
-        let (all, not_searched) =
-            match top.map(|top| in_repository(&relative(here, &top), &loading)).transpose() {
-                Ok(all) => (all.unwrap_or_default(), None),
-                Err(error) => (
-                    Vec::new(),
-                    Some(format!(
+
+        let mut candidates = Vec::new();
+        let mut not_searched = None;
+        if let Some(top) = folder_to_search(named, &named_sources, here) {
+            match in_repository(&relative(here, &top), &loading) {
+                Ok(in_top) => candidates = in_top,
+                Err(error) => {
+                    not_searched = Some(format!(
                         "Check the other deployments that read this file. They were not searched: \
                          {error}"
-                    )),
-                ),
-            };
-        let given: BTreeSet<PathBuf> = own
+                    ));
+                }
+            }
+        }
+
+        let named_paths: BTreeSet<PathBuf> = named
             .iter()
-            .flat_map(|one| one.same.iter().chain([&one.candidate]))
-            .map(|one| absolute(one.path()))
+            .flat_map(|deployment| deployment.same.iter().chain([&deployment.candidate]))
+            .map(|candidate| absolute(here, candidate.path()))
             .collect();
-        let reader = |candidate: Candidate| {
-            let its: BTreeSet<PathBuf> =
-                candidate.sources(&loading).iter().map(|path| absolute(path)).collect();
-            (its.iter().any(|path| has(&sources, path))
-                || sources.iter().any(|path| has(&its, path)))
-            .then_some((candidate, its))
-        };
-        let readers = all
-            .into_iter()
-            .filter(|candidate| !given.contains(&absolute(candidate.path())))
-            .filter_map(reader)
-            .collect();
+        let mut readers = Vec::new();
+        for candidate in candidates {
+            if named_paths.contains(&absolute(here, candidate.path())) {
+                continue;
+            }
+            let sources: BTreeSet<PathBuf> =
+                candidate.sources(&loading).iter().map(|path| absolute(here, path)).collect();
+            if overlap(&sources, &named_sources) {
+                readers.push(OutsideReader { candidate, sources });
+            }
+        }
+
         Self {
             here: here.to_owned(),
             scratch: scratch.join("outside"),
@@ -113,70 +116,147 @@ impl Outside {
         }
     }
 
-    /// The migration steps that only they need. The inner error is why the change is dropped.
+    /// Returns the migration steps that only the outside deployments need. The inner error is the
+    /// reason why the change must be dropped.
     pub(super) async fn judge(
         &self,
         change: &Change<'_>,
         config: &Config,
     ) -> Result<Result<Vec<String>, String>, Problem> {
-        let files: Vec<PathBuf> = change
+        let edited_files: Vec<PathBuf> = change
             .edits
             .iter()
             .filter_map(Edit::file)
-            .map(|file| normal(&self.here.join(file)))
+            .map(|file| absolute(&self.here, file))
             .collect();
-        let usage = |applications: &Applications, redis: &Redis| config.usage(applications, redis);
+
         let mut steps = Vec::from_iter(self.not_searched.clone());
-        for (candidate, sources) in
-            self.readers.iter().filter(|(_, sources)| files.iter().any(|file| has(sources, file)))
-        {
-            let dropped = |reason: String| {
-                Ok(Err(format!("in {}, which reads the same file, {reason}", candidate.name())))
-            };
-            // Without these, a file of secrets that git ignores would keep the copy from building.
-            let ignores = sources
-                .iter()
-                .flat_map(|path| path.ancestors().map(|folder| folder.join(".gitignore")));
-            let its = match Tree::read(&self.here, sources.iter().cloned().chain(ignores)) {
-                Ok(tree) => tree,
-                Err(error) => return dropped(format!("{error:#}")),
-            };
-            let old = self.load(candidate, &its, change.trees[0]).await?;
-            // What cannot be rendered today gets no worse.
-            let (Ok((before, _)), false) = (&old.loaded, old.redis.is_empty()) else { continue };
-            let after = match self.load(candidate, &its, change.trees[1]).await?.loaded {
-                Ok((after, _)) => after,
-                Err(error) => return dropped(error.to_string()),
-            };
-            let passed = match guard::judge(before, &after, &change.fixed.subject) {
-                Ok(passed) => passed,
-                Err(reason) => return dropped(reason),
-            };
-            // The run judges what the change also brings to the deployment of its finding.
-            let own = rules::new_findings(change.sets, change.fixed, usage);
-            let brought = rules::new_findings([before, &after], change.fixed, usage);
-            if let Some(new) = brought.iter().find(|new| own.iter().all(|known| known.id != new.id))
-            {
-                return dropped(format!("it would bring {}", new.id));
+        for reader in &self.readers {
+            if !edited_files.iter().any(|file| covers(&reader.sources, file)) {
+                continue;
             }
-            let is_further = |step: &String| {
-                !change.passed.risks.contains(step) && !change.passed.other_data.contains(step)
-            };
-            let further = passed.risks.into_iter().chain(passed.other_data).filter(is_further);
-            steps.extend(further.map(|step| format!("In {}: {step}", candidate.name())));
+
+            let name = reader.candidate.name();
+            match self.judge_reader(reader, change, config).await? {
+                Ok(further_steps) => {
+                    steps.extend(further_steps.iter().map(|step| format!("In {name}: {step}")));
+                }
+                Err(reason) => {
+                    return Ok(Err(format!("in {name}, which reads the same file, {reason}")));
+                }
+            }
         }
         Ok(Ok(steps))
     }
 
-    /// Loads it from a copy of its files, over which those of `tree` are written.
+    /// Renders one outside deployment before and after the change, and compares the objects.
+    async fn judge_reader(
+        &self,
+        reader: &OutsideReader,
+        change: &Change<'_>,
+        config: &Config,
+    ) -> Result<Result<Vec<String>, String>, Problem> {
+        let reader_files = match reader.read_files(&self.here) {
+            Ok(tree) => tree,
+            Err(error) => return Ok(Err(format!("{error:#}"))),
+        };
+
+        // A deployment that cannot be rendered today, or has no Redis, gets no worse.
+        let old = self.load(&reader.candidate, &reader_files, change.files_before).await?;
+        let before = match &old.loaded {
+            Ok((objects, _)) if !old.redis.is_empty() => objects,
+            _ => return Ok(Ok(Vec::new())),
+        };
+
+        let new = self.load(&reader.candidate, &reader_files, change.files_after).await?;
+        match &new.loaded {
+            Ok((after, _)) => Ok(judge_objects(before, after, change, config)),
+            Err(error) => Ok(Err(error.to_string())),
+        }
+    }
+
+    /// Loads a deployment from a copy of `reader_files`, overwritten with `named_files`.
     async fn load(
         &self,
         candidate: &Candidate,
-        its: &Tree,
-        tree: &Tree,
+        reader_files: &Tree,
+        named_files: &Tree,
     ) -> Result<Deployment, Problem> {
-        its.copy_to(&self.scratch, &self.here)?;
-        let folder = tree.copy_to(&self.scratch, &self.here)?;
+        reader_files.copy_to(&self.scratch, &self.here)?;
+        let folder = named_files.copy_to(&self.scratch, &self.here)?;
         Ok(candidate.load(&self.loading.rooted_at(&folder)).await)
     }
+}
+
+impl OutsideReader {
+    /// Reads the sources and each `.gitignore` above them. Without those, a file of secrets that
+    /// git ignores would keep the copy from building.
+    fn read_files(&self, here: &Path) -> anyhow::Result<Tree> {
+        let ignore_files = self
+            .sources
+            .iter()
+            .flat_map(|path| path.ancestors())
+            .map(|folder| folder.join(".gitignore"));
+        Tree::read(here, self.sources.iter().cloned().chain(ignore_files))
+    }
+}
+
+/// Returns the top of the Git repository of the `named` deployments. Without a repository, returns
+/// the nearest folder that holds all their `sources`, if that is in `here`.
+fn folder_to_search(
+    named: &[Deployment],
+    sources: &BTreeSet<PathBuf>,
+    here: &Path,
+) -> Option<PathBuf> {
+    let start = absolute(here, named.first()?.candidate.path());
+    if let Some(repository) = start.ancestors().find(|folder| folder.join(".git").exists()) {
+        return Some(repository.to_owned());
+    }
+
+    start
+        .ancestors()
+        .filter(|folder| folder.is_dir() && folder.starts_with(here))
+        .find(|folder| sources.iter().all(|path| path.starts_with(folder)))
+        .map(Path::to_owned)
+}
+
+/// Compares the objects of an outside deployment. Returns the migration steps that the deployment
+/// of the finding does not need, or the reason why the change must be dropped.
+fn judge_objects(
+    before: &ManifestSet,
+    after: &ManifestSet,
+    change: &Change<'_>,
+    config: &Config,
+) -> Result<Vec<String>, String> {
+    let passed = guard::judge(before, after, &change.fixed.subject)?;
+
+    // A new finding that the deployment of the fixed one gets too is judged by the run there.
+    let usage = |applications: &Applications, redis: &Redis| config.usage(applications, redis);
+    let judged_by_run =
+        rules::new_findings([change.objects_before, change.objects_after], change.fixed, usage);
+    for finding in rules::new_findings([before, after], change.fixed, usage) {
+        if judged_by_run.iter().all(|known| known.id != finding.id) {
+            return Err(format!("it would bring {}", finding.id));
+        }
+    }
+
+    let known = change.passed;
+    let mut steps = passed.risks;
+    steps.extend(passed.other_data);
+    steps.retain(|step| !known.risks.contains(step) && !known.other_data.contains(step));
+    Ok(steps)
+}
+
+fn absolute(here: &Path, path: &Path) -> PathBuf {
+    normal(&here.join(path))
+}
+
+/// Whether `path` is one of the `sources`, or is below one.
+fn covers(sources: &BTreeSet<PathBuf>, path: &Path) -> bool {
+    path.ancestors().any(|ancestor| sources.contains(ancestor))
+}
+
+/// Whether a path of either set is at or below a path of the other.
+fn overlap(left: &BTreeSet<PathBuf>, right: &BTreeSet<PathBuf>) -> bool {
+    left.iter().any(|path| covers(right, path)) || right.iter().any(|path| covers(left, path))
 }

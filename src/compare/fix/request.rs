@@ -1,41 +1,50 @@
-//! What the user asked of `fix`.
+//! The options of the `fix` command, and the limits that follow from them for each deployment.
 
 use crate::{
-    config_file::Config,
+    config_file::{Config, PathLimits},
     scenario::selection::{Choice, Selection},
     verdicts::survival::Event,
 };
 use std::{path::Path, time::Duration};
 
 pub(crate) struct Request<'a> {
+    /// The paths or the system to fix.
     pub(crate) what: Selection,
     pub(crate) config: Config,
     /// From `--config`.
     pub(crate) config_file: Option<&'a Path>,
+    /// From `--event`.
     pub(crate) events: &'a [Choice],
+    /// From `--require`.
     pub(crate) required: &'a [Event],
+    /// Whether the fixes are written to the user's files.
     pub(crate) write: bool,
+    /// Whether fixes that need a migration are written too.
     pub(crate) with_unsafe: bool,
-    /// Shows progress.
+    /// Prints a line of progress.
     pub(crate) progress: fn(&str),
 }
 
 /// The limits that one deployment must keep.
 #[derive(Clone)]
 pub(super) struct Demands {
+    /// The events that the data must survive.
     pub(super) required: Vec<Event>,
     max_outage: Option<Duration>,
     max_loss: Option<Duration>,
 }
 
 impl Demands {
-    /// The arguments of `verify`.
+    /// Returns the arguments that make `verify` enforce these limits.
     pub(super) fn arguments(&self) -> Vec<String> {
-        let times = [("outage", self.max_outage), ("loss", self.max_loss)];
-        let times = times
-            .into_iter()
-            .filter_map(|(name, time)| Some(format!("--max-{name}={}ms", time?.as_millis())));
-        self.required.iter().map(|event| format!("--require={event}")).chain(times).collect()
+        let mut arguments: Vec<String> =
+            self.required.iter().map(|event| format!("--require={event}")).collect();
+        for (name, limit) in [("outage", self.max_outage), ("loss", self.max_loss)] {
+            if let Some(limit) = limit {
+                arguments.push(format!("--max-{name}={}ms", limit.as_millis()));
+            }
+        }
+        arguments
     }
 }
 
@@ -45,23 +54,44 @@ impl Request<'_> {
         migration.is_empty() || !self.write || self.with_unsafe
     }
 
-    /// `--require`, and the config file's limits for these manifests, which do not cover a copy.
+    /// Combines `--require` with the config file's limits for these manifests.
+    ///
+    /// `verify` cannot look the limits up itself, because their paths do not cover a copy.
     pub(super) fn demands(&self, manifests: &[&Path]) -> Demands {
-        let is_selected = |event: &Event| {
-            self.events.is_empty() || self.events.iter().any(|choice| choice.includes(*event))
-        };
-        let is_below = |own: &Path, path: &Path| matches!((own.canonicalize(), path.canonicalize()), (Ok(own), Ok(path)) if own.starts_with(&path));
-        let covers = |path: &Path| manifests.iter().any(|own| is_below(own, path));
-        let limits =
-            || self.config.limits.iter().filter(|(path, _)| covers(path)).map(|(_, limits)| limits);
-        // `verify` reports an unknown event of the config file.
-        let configured = limits()
-            .flat_map(|limits| &limits.require)
-            .filter_map(|name| name.parse::<Event>().ok());
-        Demands {
-            required: self.required.iter().copied().chain(configured.filter(is_selected)).collect(),
-            max_outage: limits().filter_map(|limits| limits.max_outage).min(),
-            max_loss: limits().filter_map(|limits| limits.max_loss).min(),
+        let mut configured: Vec<&PathLimits> = Vec::new();
+        for (path, limits) in &self.config.limits {
+            if manifests.iter().any(|manifest| is_at_or_below(manifest, path)) {
+                configured.push(limits);
+            }
         }
+
+        let mut required = self.required.to_vec();
+        for name in configured.iter().flat_map(|limits| &limits.require) {
+            // `verify` reports an unknown event of the config file.
+            if let Ok(event) = name.parse::<Event>()
+                && self.selects(event)
+            {
+                required.push(event);
+            }
+        }
+
+        Demands {
+            required,
+            max_outage: configured.iter().filter_map(|limits| limits.max_outage).min(),
+            max_loss: configured.iter().filter_map(|limits| limits.max_loss).min(),
+        }
+    }
+
+    /// Whether `--event` includes this event, or was not given.
+    fn selects(&self, event: Event) -> bool {
+        self.events.is_empty() || self.events.iter().any(|choice| choice.includes(event))
+    }
+}
+
+/// Compares the real paths. Returns `false` if either does not exist.
+fn is_at_or_below(path: &Path, ancestor: &Path) -> bool {
+    match (path.canonicalize(), ancestor.canonicalize()) {
+        (Ok(path), Ok(ancestor)) => path.starts_with(ancestor),
+        _ => false,
     }
 }

@@ -1,5 +1,8 @@
-//! The search for fixes: one finding after the other, each change tried on every deployment that
-//! reads its files.
+//! Searches for fixes, one finding after the other.
+//!
+//! Each deployment is first tested as it is. For each of its failures, the rule of that finding
+//! proposes a change. The change is then tested on every deployment that reads the edited files,
+//! and is kept if the finding is gone and nothing got worse.
 
 use super::{
     outside::{Change, Outside},
@@ -21,7 +24,7 @@ use crate::{
     scenario::{problem::Problem, protocol::Comparison},
     verdicts::{
         Ending, Exit, Reported,
-        finding::{Basis, Fix as Advice},
+        finding::{Basis, Finding, Fix as Advice},
         survival::Event,
     },
 };
@@ -32,57 +35,571 @@ use std::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// More faults than any real deployment has behind one another. It ends fixes that undo each other.
-const MOST_FIXES: usize = 25;
+/// The limit for one deployment. No real one needs so many fixes, but two may undo each other.
+const MAX_FIXES: usize = 25;
+/// The scratch folders for the files before and after a change.
+const OLD_COPY: &str = "old";
+const NEW_COPY: &str = "new";
 
-/// Paths are relative to `here`, and mean the same in each copy.
+/// The settings of a search. Paths are relative to `here`, and mean the same in each copy.
 pub(super) struct Search<'a> {
     pub(super) request: &'a Request<'a>,
+    /// The user's current folder.
     pub(super) here: PathBuf,
+    /// The folder for the copies.
     pub(super) scratch: PathBuf,
     pub(super) loading: LoadOptions,
     pub(super) outside: Outside,
-    /// The arguments of `verify` that name files and the target.
+    /// The arguments of `verify` that name files and where it runs.
     pub(super) options: Vec<String>,
-    /// Those that test the system's guarantees, if a system was named.
+    /// The arguments of `verify` that test the system's guarantees, if a system was named.
     pub(super) system: Option<Vec<String>>,
 }
 
-/// A deployment with its results.
+/// A deployment to fix, with its results.
 #[derive(Clone)]
 pub(super) struct Target {
     candidate: Candidate,
-    /// Overlays that give the same Redis so far.
+    /// Other overlays that give the same Redis so far.
     same: Vec<Candidate>,
+    /// The files and folders that the deployment is made from.
     sources: BTreeSet<PathBuf>,
     demands: Demands,
-    /// Why nothing of it can run.
+    /// The reason, if no part of the deployment can run.
     untested: Option<String>,
-    first: Trial,
-    trial: Trial,
+    /// The results before its findings were fixed.
+    initial: Trial,
+    /// The results with the fixes so far.
+    latest: Trial,
 }
 
 /// The state of a search.
 #[derive(Default)]
-struct Progress {
-    /// The events with which the next change is tried; `None` for all.
+struct SearchProgress {
+    /// The events with which the next change is tested; `None` for all.
     events: Option<BTreeSet<Event>>,
+    /// The files with the fixes so far.
     tree: Tree,
     targets: Vec<Target>,
     fixes: Vec<Tried>,
     dropped: Vec<NotFixed>,
-    /// The endings of the system's guarantees before and after, if a system was named.
-    guarantees: Vec<Ending>,
+    /// `None` unless a system was named.
+    guarantees: Option<GuaranteeEndings>,
     redactor: Redactor,
+}
+
+/// How the run of a system's guarantees ended before and after the fixes.
+struct GuaranteeEndings {
+    before: Ending,
+    after: Ending,
+}
+
+/// The result of repairing the build errors of a deployment.
+enum BuildOutcome {
+    /// No repair is left to apply. `repaired_error` is the first error that was repaired.
+    Finished { repaired_error: Option<String> },
+    /// The deployment needs a repair that must not be applied.
+    Blocked { reason: String },
+}
+
+/// Identifies a finding across runs.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct FindingKey {
+    id: String,
+    subject: String,
+}
+
+/// The state of the work on the findings of one deployment.
+struct RepairState {
+    required: Vec<Event>,
+    /// The work ends when the search has this many fixes.
+    max_fixes: usize,
+    /// The findings for which no change was applied.
+    given_up: BTreeSet<FindingKey>,
+    /// The findings that have had their second chance.
+    retried: BTreeSet<FindingKey>,
+    /// Every change is tested with all events.
+    is_thorough: bool,
+}
+
+/// The state after the last trial with all events, to which later changes can be rolled back.
+struct RepairCheckpoint {
+    tree: Tree,
+    targets: Vec<Target>,
+    fix_count: usize,
+    dropped_count: usize,
+    given_up: BTreeSet<FindingKey>,
+}
+
+struct ChangeUnderTest<'c> {
+    /// The index of the deployment that has the failure.
+    owner: usize,
+    failure: &'c Reported,
+    edits: &'c [Edit],
+    edited_tree: &'c Tree,
+    old_copy: PathBuf,
+    new_copy: PathBuf,
+}
+
+/// The objects of a deployment before and after a change that has passed the guard.
+struct GuardedChange {
+    before: ManifestSet,
+    after: ManifestSet,
+    passed: Passed,
 }
 
 /// A change that helped.
 #[derive(Default)]
-struct Tested {
-    /// The new results of the deployments that read it, by their index.
+struct ProvenChange {
+    /// The new results of the deployments that read the edited files, by their index.
     trials: Vec<(usize, Trial)>,
     migration: Vec<String>,
     preparations: Vec<String>,
+}
+
+impl Search<'_> {
+    /// Returns the fixed tree and the report. After an interruption they hold the fixes that were
+    /// proven until then.
+    pub(super) async fn run(
+        &self,
+        original: &Tree,
+        targets: Vec<Target>,
+        cancel: &CancellationToken,
+    ) -> Result<(Tree, Fixed), Problem> {
+        let mut progress = SearchProgress { tree: original.clone(), ..SearchProgress::default() };
+        let ended = cancel
+            .run_until_cancelled(Box::pin(self.search(original, targets, &mut progress)))
+            .await;
+        if let Some(Err(problem)) = ended
+            && !cancel.is_cancelled()
+        {
+            return Err(problem);
+        }
+
+        let SearchProgress { tree, targets, fixes, dropped, guarantees, redactor, .. } = progress;
+        let unfixed: Vec<Reported> =
+            targets.iter().flat_map(|target| target.latest.failures(target.required())).collect();
+        let dropped = dropped_changes_to_report(dropped, &unfixed);
+
+        let (initial, latest): (Vec<Trial>, Vec<Trial>) =
+            targets.into_iter().map(|target| (target.initial, target.latest)).unzip();
+        let mut before = Trial::together(initial);
+        let mut after = Trial::together(latest);
+        if let Some(endings) = guarantees {
+            before.ending = endings.before;
+            after.ending = endings.after;
+        }
+        if cancel.is_cancelled() {
+            after.ending = Ending {
+                exit: Exit::Interrupted,
+                reason: "the report has what was proven until then".into(),
+            };
+        }
+
+        let results = [(before.verdict, before.ending), (after.verdict, after.ending)];
+        let diff = original.diff(&tree, &self.here, &redactor);
+        Ok((tree, Fixed { fixes, unfixed, dropped, diff, results, written: Vec::new() }))
+    }
+
+    async fn search(
+        &self,
+        original: &Tree,
+        targets: Vec<Target>,
+        progress: &mut SearchProgress,
+    ) -> Result<(), Problem> {
+        let mut pending = targets;
+        while !pending.is_empty() {
+            let first_new = progress.targets.len();
+            for target in pending {
+                self.add_target(target, progress).await?;
+            }
+            for index in first_new..progress.targets.len() {
+                self.fix_target(index, progress).await?;
+            }
+            pending = self.split_off_diverged_overlays(progress).await?;
+        }
+
+        if let Some(system) = &self.system {
+            progress.guarantees = Some(self.test_guarantees(system, original, progress).await?);
+        }
+        Ok(())
+    }
+
+    /// Tests a deployment as it is, after repairing YAML that `verify` could not even read.
+    async fn add_target(
+        &self,
+        mut target: Target,
+        progress: &mut SearchProgress,
+    ) -> Result<(), Problem> {
+        self.show(&format!("testing {}", target.candidate.name().trim_start_matches("./")));
+
+        match self.repair_build_errors(&mut target, progress).await? {
+            BuildOutcome::Blocked { reason } => {
+                target.latest = Trial::without_run(Exit::Violated, reason.clone());
+                target.initial = target.latest.clone();
+                target.untested = Some(reason);
+            }
+            BuildOutcome::Finished { repaired_error } => {
+                target.latest = match target.untested.clone() {
+                    Some(reason) => Trial::without_run(Exit::Undecided, reason),
+                    None => self.verify_with_all_events(&target, &progress.tree).await?,
+                };
+                target.initial = match repaired_error {
+                    Some(error) => Trial::without_run(Exit::Unusable, error),
+                    None => target.latest.clone(),
+                };
+            }
+        }
+        progress.targets.push(target);
+        Ok(())
+    }
+
+    /// Repairs one build error after the other, until the deployment loads or no repair fits.
+    async fn repair_build_errors(
+        &self,
+        target: &mut Target,
+        progress: &mut SearchProgress,
+    ) -> Result<BuildOutcome, Problem> {
+        let mut repaired_error = None;
+        loop {
+            let copy = self.copy(&progress.tree, OLD_COPY)?;
+            let Err(error) = target.load(&copy, &self.loading).await else { break };
+            let Some(repair) = BuildRepair::of(&error, &Root::at(&copy)) else { break };
+            if repair.is_for_copy_only {
+                let change = repair.change;
+                let reason = format!("{error}. {change} {}", repair.risk.unwrap_or_default());
+                return Ok(BuildOutcome::Blocked { reason });
+            }
+            let Ok(edited) = progress.tree.edited(&self.here, &repair.edits) else { break };
+
+            let finding = target.finding_for_build_error(&error);
+            let migration = Vec::from_iter(repair.risk.map(str::to_owned));
+            let applied = self.request.applies(&migration);
+            progress.fixes.push(Tried { finding, migration, preparations: Vec::new(), applied });
+            if !applied {
+                return Ok(BuildOutcome::Blocked { reason: error.to_string() });
+            }
+
+            progress.tree = edited;
+            target.untested = None;
+            repaired_error.get_or_insert(error.to_string());
+        }
+        Ok(BuildOutcome::Finished { repaired_error })
+    }
+
+    /// Fixes the findings of one deployment.
+    ///
+    /// To save time, each change is tested only with the events of the open findings, and the last
+    /// one with all events. If that shows harm, or a finding is back, the changes since the last
+    /// complete trial are rolled back, and each is tested with all events.
+    async fn fix_target(&self, index: usize, progress: &mut SearchProgress) -> Result<(), Problem> {
+        let mut state = RepairState::new(&progress.targets[index], progress.fixes.len());
+        let mut checkpoint = RepairCheckpoint::new(progress, &state);
+        loop {
+            let trial = &progress.targets[index].latest;
+            let open = state.open_failures(trial, progress.fixes.len());
+            progress.events = state.events_to_test(trial, &open);
+
+            if let Some(failure) = open.into_iter().next() {
+                let key = FindingKey::for_finding(&failure.finding);
+                if self.try_to_fix(index, failure, progress).await? {
+                    state.retry_once(&progress.dropped);
+                } else {
+                    state.given_up.insert(key);
+                }
+            } else if trial.is_partial {
+                self.show("testing the changes with all events");
+                let target = &progress.targets[index];
+                let complete = self.verify_with_all_events(target, &progress.tree).await?;
+                progress.targets[index].latest = complete;
+            } else {
+                return Ok(());
+            }
+            if progress.targets[index].latest.is_partial {
+                continue;
+            }
+
+            if !state.is_thorough
+                && let Some(reason) = checkpoint.objection(index, progress, &state.required)
+            {
+                self.show(&format!("trying each change with all events, because {reason}"));
+                checkpoint.restore(progress, &mut state);
+                state.is_thorough = true;
+            }
+            checkpoint = RepairCheckpoint::new(progress, &state);
+        }
+    }
+
+    /// Tests the change that the failure's rule proposes. Returns whether the change was applied.
+    async fn try_to_fix(
+        &self,
+        index: usize,
+        mut failure: Reported,
+        progress: &mut SearchProgress,
+    ) -> Result<bool, Problem> {
+        let copy = self.copy(&progress.tree, OLD_COPY)?;
+        let Ok((set, releases)) = progress.targets[index].load(&copy, &self.loading).await else {
+            return Ok(false);
+        };
+        progress.redactor.objects(set.objects.iter().map(|object| &object.json));
+        set.teach_names(&progress.redactor);
+
+        let edits = rules::repair(&set, &releases, &failure.finding, &Root::at(&copy))
+            .await
+            .unwrap_or_default();
+        let FindingKey { id, subject } = FindingKey::for_finding(&failure.finding);
+        let edited = match self.apply_edits(&progress.tree, &edits) {
+            Ok(edited) => edited,
+            Err(reason) => {
+                progress.dropped.push(NotFixed { id, subject, reason, diff: String::new() });
+                return Ok(false);
+            }
+        };
+
+        let tested = self.test_change(index, &failure, &edited, &edits, progress).await?;
+        let ProvenChange { trials, migration, preparations } = match tested {
+            Ok(proven) => proven,
+            Err(reason) => {
+                self.show(&format!("the change for {id} is dropped: {reason}"));
+                let diff = progress.tree.diff(&edited, &self.here, &progress.redactor);
+                progress.dropped.push(NotFixed { id, subject, reason, diff });
+                return Ok(false);
+            }
+        };
+
+        // Only an observed finding proves a fix: any edit that looks right silences a prediction.
+        let verified = failure.finding.basis == Basis::Observed;
+        let text = failure.finding.fix.take().map(|fix| fix.text).unwrap_or_default();
+        failure.finding.fix =
+            Some(Advice { verified, ..Advice::advice(text, migration.is_empty()) });
+
+        let applied = self.request.applies(&migration);
+        if applied {
+            progress.tree = edited;
+            for (reader, trial) in trials {
+                progress.targets[reader].latest = trial;
+            }
+        }
+        progress.fixes.push(Tried { finding: failure, migration, preparations, applied });
+        Ok(applied)
+    }
+
+    /// Returns the edited tree, or the reason why the edits cannot be used.
+    fn apply_edits(&self, tree: &Tree, edits: &[Edit]) -> Result<Tree, String> {
+        let edited = tree.edited(&self.here, edits)?;
+        if edited.has(STAND_IN_PASSWORD) {
+            return Err("it takes a password that the files do not hold".into());
+        }
+        Ok(edited)
+    }
+
+    /// Tests a change on the deployment of the failure, and then on each other one that reads the
+    /// edited files. The inner error is the reason why the change must be dropped.
+    async fn test_change(
+        &self,
+        owner: usize,
+        failure: &Reported,
+        edited_tree: &Tree,
+        edits: &[Edit],
+        progress: &SearchProgress,
+    ) -> Result<Result<ProvenChange, String>, Problem> {
+        self.show(&format!("trying a change for {}", failure.finding.id));
+        let old_copy = self.copy(&progress.tree, OLD_COPY)?;
+        let new_copy = self.copy(edited_tree, NEW_COPY)?;
+        let change = ChangeUnderTest { owner, failure, edits, edited_tree, old_copy, new_copy };
+
+        let mut proven = ProvenChange::default();
+        if let Err(reason) = self.test_on_target(owner, &change, progress, &mut proven).await? {
+            return Ok(Err(reason));
+        }
+        for (index, target) in progress.targets.iter().enumerate() {
+            if index == owner || !target.reads_edited_file(edits) {
+                continue;
+            }
+            if let Err(reason) = self.test_on_target(index, &change, progress, &mut proven).await? {
+                return Ok(Err(format!("in {}, {reason}", target.candidate.name())));
+            }
+        }
+        Ok(Ok(proven))
+    }
+
+    /// Guards, runs and rolls out a change on one deployment, and adds the results to `proven`.
+    async fn test_on_target(
+        &self,
+        index: usize,
+        change: &ChangeUnderTest<'_>,
+        progress: &SearchProgress,
+        proven: &mut ProvenChange,
+    ) -> Result<Result<(), String>, Problem> {
+        let target = &progress.targets[index];
+        let is_owner = index == change.owner;
+        let GuardedChange { before, after, passed } = match self.apply_guard(target, change).await {
+            Ok(guarded) => guarded,
+            Err(reason) => return Ok(Err(reason)),
+        };
+
+        if is_owner {
+            let for_outside = Change {
+                fixed: &change.failure.finding,
+                edits: change.edits,
+                files_before: &progress.tree,
+                files_after: change.edited_tree,
+                objects_before: &before,
+                objects_after: &after,
+                passed: &passed,
+            };
+            match Box::pin(self.outside.judge(&for_outside, &self.request.config)).await? {
+                Ok(steps) => proven.migration = steps,
+                Err(reason) => return Ok(Err(reason)),
+            }
+        }
+
+        let events = if is_owner { progress.events.as_ref() } else { None };
+        let copy = &change.new_copy;
+        let (trial, rollout) = if self.request.what.is_local {
+            futures::join!(self.verify(target, copy, events), self.roll_out(target, &before, copy))
+        } else {
+            (self.verify(target, copy, events).await, self.roll_out(target, &before, copy).await)
+        };
+
+        let trial = match trial {
+            Ok(trial) => trial,
+            Err(problem) => return Ok(Err(format!("{:#}", problem.error))),
+        };
+        let objection = if is_owner {
+            target.latest.objection(&trial, change.failure, target.required())
+        } else {
+            target.latest.harm(&trial)
+        };
+        if let Some(objection) = objection {
+            return Ok(Err(objection));
+        }
+
+        let observed = rollout?.of_workloads(&passed.workloads).migration(&change.failure.finding);
+        proven.add_steps(passed, observed);
+        proven.trials.push((index, trial));
+        Ok(Ok(()))
+    }
+
+    /// Renders a deployment before and after a change, and lets the guard compare the objects.
+    async fn apply_guard(
+        &self,
+        target: &Target,
+        change: &ChangeUnderTest<'_>,
+    ) -> Result<GuardedChange, String> {
+        let old = target.load(&change.old_copy, &self.loading).await;
+        let new = target.load(&change.new_copy, &self.loading).await;
+        if let Some(reason) = &target.untested {
+            return Err(reason.clone());
+        }
+
+        let (before, _) = old.map_err(|error| error.to_string())?;
+        let (after, _) = new.map_err(|error| error.to_string())?;
+        let passed = guard::judge(&before, &after, &change.failure.finding.subject)?;
+        Ok(GuardedChange { before, after, passed })
+    }
+
+    /// Returns a new target for each overlay that gave the same Redis as another one before the
+    /// fixes, and gives a different Redis now.
+    async fn split_off_diverged_overlays(
+        &self,
+        progress: &mut SearchProgress,
+    ) -> Result<Vec<Target>, Problem> {
+        let loading = self.loading.rooted_at(&self.copy(&progress.tree, OLD_COPY)?);
+        let mut diverged = Vec::new();
+        for target in progress.targets.iter_mut().filter(|target| !target.same.is_empty()) {
+            let deployment = target.candidate.load(&loading).await;
+            for candidate in std::mem::take(&mut target.same) {
+                if candidate.load(&loading).await.has_same_redis(&deployment) {
+                    target.same.push(candidate);
+                } else {
+                    diverged.push(Target { candidate, same: Vec::new(), ..target.clone() });
+                }
+            }
+        }
+        Ok(diverged)
+    }
+
+    /// Runs the guarantees of a system on the original files and on the fixed ones.
+    async fn test_guarantees(
+        &self,
+        arguments: &[String],
+        original: &Tree,
+        progress: &SearchProgress,
+    ) -> Result<GuaranteeEndings, Problem> {
+        self.show("testing the guarantees");
+        let trust = &self.loading.trust;
+
+        let initial = progress.targets.iter().map(|target| target.initial.clone()).collect();
+        let mut before = Trial::together(initial).ending;
+        if before.exit != Exit::Unusable {
+            let copy = self.copy(original, OLD_COPY)?;
+            before = Trial::run(trust, &copy, Comparison::default(), arguments).await?.ending;
+        }
+
+        let after = if progress.fixes.iter().any(|fix| fix.applied) {
+            let copy = self.copy(&progress.tree, NEW_COPY)?;
+            Trial::run(trust, &copy, Comparison::default(), arguments).await?.ending
+        } else {
+            before.clone()
+        };
+        Ok(GuaranteeEndings { before, after })
+    }
+
+    async fn verify_with_all_events(&self, target: &Target, tree: &Tree) -> Result<Trial, Problem> {
+        let copy = self.copy(tree, OLD_COPY)?;
+        self.verify(target, &copy, None).await
+    }
+
+    /// Runs `verify` in `folder` with these `events`, or for `None` with all selected events.
+    async fn verify(
+        &self,
+        target: &Target,
+        folder: &Path,
+        events: Option<&BTreeSet<Event>>,
+    ) -> Result<Trial, Problem> {
+        let event_flags: Vec<String> = match events {
+            Some(events) => events.iter().map(|event| format!("--event={event}")).collect(),
+            None => self.request.events.iter().map(|event| format!("--event={event}")).collect(),
+        };
+        let arguments =
+            [self.options.clone(), target.demands.arguments(), event_flags, target.arguments()]
+                .concat();
+
+        let trial =
+            Trial::run(&self.loading.trust, folder, Comparison::default(), &arguments).await?;
+        Ok(Trial { is_partial: events.is_some(), ..trial })
+    }
+
+    /// Tests the upgrade from `old_objects` to the manifests in `new_copy`, with data in Redis. The
+    /// old manifests are rendered already, with their own values.
+    async fn roll_out(
+        &self,
+        target: &Target,
+        old_objects: &ManifestSet,
+        new_copy: &Path,
+    ) -> Result<Trial, Problem> {
+        let old_file = self.scratch.join("old.yaml");
+        std::fs::write(&old_file, old_objects.with_annotated_lives().to_yaml()?)
+            .context("the old manifests cannot be written")?;
+
+        let upgrade = ["--event=upgrade".into(), format!("--from={}", normal(&old_file).display())];
+        let arguments = [&self.options[..], &upgrade, &target.arguments()].concat();
+        let comparison = Comparison {
+            is_old_supplied: !target.candidate.with.is_empty(),
+            ..Comparison::default()
+        };
+        Trial::run(&self.loading.trust, new_copy, comparison, &arguments).await
+    }
+
+    /// Writes a tree into the scratch folder `name`, and returns the copy of the current folder.
+    fn copy(&self, tree: &Tree, name: &str) -> Result<PathBuf, Problem> {
+        Ok(tree.copy_to(&self.scratch.join(name), &self.here)?)
+    }
+
+    fn show(&self, message: &str) {
+        (self.request.progress)(message);
+    }
 }
 
 impl Target {
@@ -93,47 +610,43 @@ impl Target {
     ) -> Self {
         let paths: Vec<&Path> =
             deployment.same.iter().chain([&deployment.candidate]).map(Candidate::path).collect();
-        let untested = deployment
-            .loaded
-            .iter()
-            .flat_map(|(_, releases)| &releases.untested)
-            .find(|_| deployment.redis.is_empty());
+        let first_untested = match &deployment.loaded {
+            Ok((_, releases)) if deployment.redis.is_empty() => releases.untested.first(),
+            _ => None,
+        };
+
         Self {
             candidate: deployment.candidate.clone(),
             same: deployment.same.clone(),
             sources: deployment.sources(options),
             demands: request.demands(&paths),
-            untested: untested.map(|untested| {
+            untested: first_untested.map(|untested| {
                 format!("{} was not tested: {}", untested.subject, untested.reason)
             }),
-            first: Trial::without_run(Exit::Undecided, String::new()),
-            trial: Trial::without_run(Exit::Undecided, String::new()),
+            initial: Trial::without_run(Exit::Undecided, String::new()),
+            latest: Trial::without_run(Exit::Undecided, String::new()),
         }
     }
 
-    fn required(&self) -> Vec<Event> {
-        self.demands.required.clone()
+    fn required(&self) -> &[Event] {
+        &self.demands.required
     }
 
+    /// Returns the arguments that name this deployment to `verify`.
     fn arguments(&self) -> Vec<String> {
-        let typed = |path: &PathBuf| {
-            Path::new(".").join(path).components().collect::<PathBuf>().display().to_string()
-        };
-        self.candidate
-            .with
-            .iter()
-            .map(|file| format!("--with={}", typed(file)))
-            .chain(self.candidate.paths.iter().map(typed))
-            .collect()
+        let Candidate { with, paths, .. } = &self.candidate;
+        let with_flags = with.iter().map(|file| format!("--with={}", path_argument(file)));
+        with_flags.chain(paths.iter().map(|path| path_argument(path))).collect()
     }
 
-    fn reads(&self, edits: &[Edit]) -> bool {
+    fn reads_edited_file(&self, edits: &[Edit]) -> bool {
         edits
             .iter()
             .filter_map(Edit::file)
-            .any(|file| normal(file).ancestors().any(|above| self.sources.contains(above)))
+            .any(|file| normal(file).ancestors().any(|ancestor| self.sources.contains(ancestor)))
     }
 
+    /// Renders the deployment from the copy in `folder`.
     async fn load(
         &self,
         folder: &Path,
@@ -141,444 +654,131 @@ impl Target {
     ) -> Result<(ManifestSet, Releases), ManifestError> {
         self.candidate.load(&options.rooted_at(folder)).await.loaded
     }
+
+    fn finding_for_build_error(&self, error: &ManifestError) -> Reported {
+        let file = error.place().file.display().to_string();
+        let finding = rules::failed_start(file, error.to_string(), Some(error.place()));
+        let last_path = self.arguments().pop().unwrap_or_default();
+        Reported::new(finding, &last_path, None)
+    }
 }
 
-impl Search<'_> {
-    /// The fixed tree and the report. After an interruption they hold what was proven until then.
-    pub(super) async fn run(
-        &self,
-        original: &Tree,
-        targets: Vec<Target>,
-        cancel: &CancellationToken,
-    ) -> Result<(Tree, Fixed), Problem> {
-        let mut progress = Progress { tree: original.clone(), ..Progress::default() };
-        let ended = cancel
-            .run_until_cancelled(Box::pin(self.search(original, targets, &mut progress)))
-            .await;
-        ended.filter(|_| !cancel.is_cancelled()).transpose()?;
-        let Progress { tree, targets, fixes, mut dropped, guarantees, redactor, .. } = progress;
-        let unfixed: Vec<Reported> =
-            targets.iter().flat_map(|target| target.trial.failures(&target.required())).collect();
-        dropped.retain(|one| {
-            unfixed.iter().any(|Reported { finding, .. }| {
-                (&finding.id, &finding.subject) == (&one.id, &one.subject)
-            })
-        });
-        let mut seen = BTreeSet::new();
-        dropped
-            .retain(|one| seen.insert((one.id.clone(), one.subject.clone(), one.reason.clone())));
-        let (first, last): (Vec<Trial>, Vec<Trial>) =
-            targets.into_iter().map(|target| (target.first, target.trial)).unzip();
-        let mut results =
-            [first, last].map(Trial::together).map(|trial| (trial.verdict, trial.ending));
-        results.iter_mut().zip(guarantees).for_each(|(result, ending)| result.1 = ending);
-        if cancel.is_cancelled() {
-            results[1].1 = Ending {
-                exit: Exit::Interrupted,
-                reason: "the report has what was proven until then".into(),
-            };
-        }
-        let diff = original.diff(&tree, &self.here, &redactor);
-        Ok((tree, Fixed { fixes, unfixed, dropped, diff, results, written: Vec::new() }))
+impl FindingKey {
+    fn for_finding(finding: &Finding) -> Self {
+        Self { id: finding.id.clone(), subject: finding.subject.clone() }
     }
 
-    async fn search(
-        &self,
-        original: &Tree,
-        targets: Vec<Target>,
-        progress: &mut Progress,
-    ) -> Result<(), Problem> {
-        let (mut open, mut done) = (targets, 0);
-        while !open.is_empty() {
-            for target in open {
-                self.begin(target, progress).await?;
-            }
-            for index in done..progress.targets.len() {
-                self.repair(index, progress).await?;
-            }
-            (done, open) = (progress.targets.len(), self.no_longer_the_same(progress).await?);
-        }
-        let Some(system) = &self.system else { return Ok(()) };
-        (self.request.progress)("testing the guarantees");
-        let mut before =
-            Trial::together(progress.targets.iter().map(|target| target.first.clone()).collect())
-                .ending;
-        if before.exit != Exit::Unusable {
-            before = Trial::run(
-                &self.loading.trust,
-                &self.copy(original, "old")?,
-                Comparison::default(),
-                system,
-            )
-            .await?
-            .ending;
-        }
-        let is_changed = progress.fixes.iter().any(|fix| fix.applied);
-        let after = if is_changed {
-            Trial::run(
-                &self.loading.trust,
-                &self.copy(&progress.tree, "new")?,
-                Comparison::default(),
-                system,
-            )
-            .await?
-            .ending
-        } else {
-            before.clone()
-        };
-        progress.guarantees = vec![before, after];
-        Ok(())
+    fn for_dropped(change: &NotFixed) -> Self {
+        Self { id: change.id.clone(), subject: change.subject.clone() }
     }
+}
 
-    /// Tests a deployment as it is, after repairing YAML that `verify` could not even read.
-    async fn begin(&self, mut target: Target, progress: &mut Progress) -> Result<(), Problem> {
-        (self.request.progress)(&format!(
-            "testing {}",
-            target.candidate.name().trim_start_matches("./")
-        ));
-        let mut unreadable = None;
-        loop {
-            let old = self.copy(&progress.tree, "old")?;
-            let Err(error) = target.load(&old, &self.loading).await else { break };
-            let Some(BuildRepair { edits, risk, is_for_copy_only, change, .. }) =
-                BuildRepair::of(&error, &Root::at(&old))
-            else {
-                break;
-            };
-            if is_for_copy_only {
-                let reason = format!("{error}. {change} {}", risk.unwrap_or_default());
-                let trial = Trial::without_run(Exit::Violated, reason.clone());
-                progress.targets.push(Target {
-                    first: trial.clone(),
-                    trial,
-                    untested: Some(reason),
-                    ..target
-                });
-                return Ok(());
-            }
-            let Ok(edited) = progress.tree.edited(&self.here, &edits) else { break };
-            let finding = rules::failed_start(
-                error.place().file.display().to_string(),
-                error.to_string(),
-                Some(error.place()),
-            );
-            let finding =
-                Reported::new(finding, &target.arguments().pop().unwrap_or_default(), None);
-            let migration = Vec::from_iter(risk.map(str::to_owned));
-            let applied = self.request.applies(&migration);
-            progress.fixes.push(Tried { finding, migration, preparations: Vec::new(), applied });
-            if !applied {
-                let trial = Trial::without_run(Exit::Violated, error.to_string());
-                progress.targets.push(Target {
-                    first: trial.clone(),
-                    trial,
-                    untested: Some(error.to_string()),
-                    ..target
-                });
-                return Ok(());
-            }
-            (progress.tree, target.untested) = (edited, None);
-            unreadable.get_or_insert(error.to_string());
-        }
-        target.trial = match target.untested.clone() {
-            Some(reason) => Trial::without_run(Exit::Undecided, reason),
-            None => self.verify(&target, &self.copy(&progress.tree, "old")?, None).await?,
-        };
-        target.first = unreadable.map_or_else(
-            || target.trial.clone(),
-            |reason| Trial::without_run(Exit::Unusable, reason),
-        );
-        progress.targets.push(target);
-        Ok(())
-    }
-
-    /// Tries each change with the events of the open findings, and the last one with all. If that
-    /// shows harm, or a finding again, the changes since the last complete trial are taken back,
-    /// and each is tried with all events.
-    async fn repair(&self, index: usize, progress: &mut Progress) -> Result<(), Problem> {
-        let (mut given_up, most, required) = (
-            BTreeSet::new(),
-            progress.fixes.len() + MOST_FIXES,
-            progress.targets[index].required(),
-        );
-        let key =
-            |failure: &Reported| (failure.finding.id.clone(), failure.finding.subject.clone());
-        let (mut is_thorough, mut retried) = (false, BTreeSet::new());
-        loop {
-            let (tree, targets, fixes, dropped, known) = (
-                progress.tree.clone(),
-                progress.targets.clone(),
-                progress.fixes.len(),
-                progress.dropped.len(),
-                given_up.clone(),
-            );
-            loop {
-                let target = &progress.targets[index];
-                let mut open = target.trial.failures(&required);
-                open.retain(|failure| {
-                    !given_up.contains(&key(failure)) && progress.fixes.len() < most
-                });
-                progress.events = target
-                    .trial
-                    .events_showing(&open, &required)
-                    .filter(|_| open.len() > 1 && !is_thorough);
-                match open.into_iter().next() {
-                    Some(failure) => {
-                        let key = key(&failure);
-                        if self.try_change(index, failure, progress).await? {
-                            // An earlier change may have failed by the fault that this one removed.
-                            let tried = progress.dropped.iter().filter(|one| !one.diff.is_empty());
-                            for key in tried
-                                .map(|one| (one.id.clone(), one.subject.clone()))
-                                .filter(|key| retried.insert(key.clone()))
-                            {
-                                given_up.remove(&key);
-                            }
-                        } else {
-                            given_up.insert(key);
-                        }
-                    }
-                    None if target.trial.is_partial => {
-                        (self.request.progress)("testing the changes with all events");
-                        progress.targets[index].trial =
-                            self.verify(target, &self.copy(&progress.tree, "old")?, None).await?;
-                    }
-                    None => return Ok(()),
-                }
-                if !progress.targets[index].trial.is_partial {
-                    break;
-                }
-            }
-            let mut applied =
-                progress.fixes[fixes..].iter().filter(|fix| fix.applied && !is_thorough);
-            if let Some(reason) = applied.find_map(|fix| {
-                targets[index].trial.objection(
-                    &progress.targets[index].trial,
-                    &fix.finding,
-                    &required,
-                )
-            }) {
-                (self.request.progress)(&format!(
-                    "trying each change with all events, because {reason}"
-                ));
-                progress.fixes.truncate(fixes);
-                progress.dropped.truncate(dropped);
-                retried.clear();
-                (progress.tree, progress.targets, given_up, is_thorough) =
-                    (tree, targets, known, true);
-            }
+impl RepairState {
+    fn new(target: &Target, fix_count: usize) -> Self {
+        Self {
+            required: target.required().to_vec(),
+            max_fixes: fix_count + MAX_FIXES,
+            given_up: BTreeSet::new(),
+            retried: BTreeSet::new(),
+            is_thorough: false,
         }
     }
 
-    /// Whether the change of the failure's rule was applied.
-    async fn try_change(
+    /// Returns the failures for which a change is still to be tried.
+    fn open_failures(&self, trial: &Trial, fix_count: usize) -> Vec<Reported> {
+        if fix_count >= self.max_fixes {
+            return Vec::new();
+        }
+        let mut open = trial.failures(&self.required);
+        open.retain(|failure| !self.given_up.contains(&FindingKey::for_finding(&failure.finding)));
+        open
+    }
+
+    /// Returns the events with which to test the next change; `None` for all.
+    fn events_to_test(&self, trial: &Trial, open: &[Reported]) -> Option<BTreeSet<Event>> {
+        if self.is_thorough || open.len() <= 1 {
+            return None;
+        }
+        trial.events_showing(open, &self.required)
+    }
+
+    /// Reopens each finding whose change was tested and dropped, but only once. That change may
+    /// have failed because of the fault that the latest fix has removed.
+    fn retry_once(&mut self, dropped: &[NotFixed]) {
+        for change in dropped.iter().filter(|change| !change.diff.is_empty()) {
+            let key = FindingKey::for_dropped(change);
+            if self.retried.insert(key.clone()) {
+                self.given_up.remove(&key);
+            }
+        }
+    }
+}
+
+impl RepairCheckpoint {
+    fn new(progress: &SearchProgress, state: &RepairState) -> Self {
+        Self {
+            tree: progress.tree.clone(),
+            targets: progress.targets.clone(),
+            fix_count: progress.fixes.len(),
+            dropped_count: progress.dropped.len(),
+            given_up: state.given_up.clone(),
+        }
+    }
+
+    /// Returns why the fixes that were applied since this checkpoint are no improvement for the
+    /// deployment at `index`, or `None` if they hold.
+    fn objection(
         &self,
         index: usize,
-        mut failure: Reported,
-        progress: &mut Progress,
-    ) -> Result<bool, Problem> {
-        let old = self.copy(&progress.tree, "old")?;
-        let Ok((set, releases)) = progress.targets[index].load(&old, &self.loading).await else {
-            return Ok(false);
-        };
-        progress.redactor.objects(set.objects.iter().map(|object| &object.json));
-        set.teach_names(&progress.redactor);
-        let edits = rules::repair(&set, &releases, &failure.finding, &Root::at(&old))
-            .await
-            .unwrap_or_default();
-        let edited = match progress.tree.edited(&self.here, &edits) {
-            Ok(tree) if tree.has(STAND_IN_PASSWORD) => {
-                Err("it takes a password that the files do not hold".into())
-            }
-            edited => edited,
-        };
-        let tested = match &edited {
-            Err(reason) => Err(reason.clone()),
-            Ok(edited) => self.test(index, &failure, edited, &edits, progress).await?,
-        };
-        let (id, subject) = (failure.finding.id.clone(), failure.finding.subject.clone());
-        let (edited, Tested { trials, migration, preparations }) = match (edited.ok(), tested) {
-            (Some(edited), Ok(tested)) => (edited, tested),
-            (edited, tested) => {
-                let reason = tested.err().unwrap_or_default();
-                edited.iter().for_each(|_| {
-                    (self.request.progress)(&format!("the change for {id} is dropped: {reason}"));
-                });
-                let diff = edited
-                    .map(|edited| progress.tree.diff(&edited, &self.here, &progress.redactor))
-                    .unwrap_or_default();
-                progress.dropped.push(NotFixed { id, subject, reason, diff });
-                return Ok(false);
-            }
-        };
-        let text = failure.finding.fix.take().map(|fix| fix.text).unwrap_or_default();
-        // A prediction falls silent with any edit that looks right.
-        let verified = failure.finding.basis == Basis::Observed;
-        failure.finding.fix =
-            Some(Advice { verified, ..Advice::advice(text, migration.is_empty()) });
-        let applied = self.request.applies(&migration);
-        if applied {
-            progress.tree = edited;
-            trials.into_iter().for_each(|(reader, trial)| progress.targets[reader].trial = trial);
+        progress: &SearchProgress,
+        required: &[Event],
+    ) -> Option<String> {
+        let before = &self.targets[index].latest;
+        let after = &progress.targets[index].latest;
+        progress.fixes[self.fix_count..]
+            .iter()
+            .filter(|fix| fix.applied)
+            .find_map(|fix| before.objection(after, &fix.finding, required))
+    }
+
+    fn restore(self, progress: &mut SearchProgress, state: &mut RepairState) {
+        progress.tree = self.tree;
+        progress.targets = self.targets;
+        progress.fixes.truncate(self.fix_count);
+        progress.dropped.truncate(self.dropped_count);
+        state.given_up = self.given_up;
+        state.retried.clear();
+    }
+}
+
+impl ProvenChange {
+    /// Adds the steps that the guard has found for one deployment, and those that its rollout has
+    /// shown to be needed.
+    fn add_steps(&mut self, passed: Passed, observed: Vec<String>) {
+        // A rollout that lost data has the more exact steps.
+        let data_steps = if observed.is_empty() { passed.other_data } else { observed };
+        for step in passed.risks.into_iter().chain(data_steps) {
+            push_new(&mut self.migration, step);
         }
-        progress.fixes.push(Tried { finding: failure, migration, preparations, applied });
-        Ok(applied)
-    }
-
-    /// Guards, runs and rolls out a change on each deployment that reads its files. The inner error
-    /// is why it is dropped.
-    async fn test(
-        &self,
-        index: usize,
-        failure: &Reported,
-        edited: &Tree,
-        edits: &[Edit],
-        progress: &Progress,
-    ) -> Result<Result<Tested, String>, Problem> {
-        (self.request.progress)(&format!("trying a change for {}", failure.finding.id));
-        let (old, new, mut tested) =
-            (self.copy(&progress.tree, "old")?, self.copy(edited, "new")?, Tested::default());
-        let others = (0..progress.targets.len())
-            .filter(|other| *other != index && progress.targets[*other].reads(edits));
-        for reader in [index].into_iter().chain(others) {
-            let target = &progress.targets[reader];
-            let named = |reason: String| {
-                if reader == index {
-                    reason
-                } else {
-                    format!("in {}, {reason}", target.candidate.name())
-                }
-            };
-            let guarded = match (
-                &target.untested,
-                target.load(&old, &self.loading).await,
-                target.load(&new, &self.loading).await,
-            ) {
-                (Some(reason), ..) => Err(reason.clone()),
-                (_, Err(error), _) | (_, _, Err(error)) => Err(error.to_string()),
-                (_, Ok((before, _)), Ok((after, _))) => {
-                    guard::judge(&before, &after, &failure.finding.subject)
-                        .map(|passed| (before, after, passed))
-                }
-            };
-            let (before, after, passed) = match guarded {
-                Ok(guarded) => guarded,
-                Err(reason) => return Ok(Err(named(reason))),
-            };
-            if reader == index {
-                let change = Change {
-                    fixed: &failure.finding,
-                    edits,
-                    trees: [&progress.tree, edited],
-                    sets: [&before, &after],
-                    passed: &passed,
-                };
-                match Box::pin(self.outside.judge(&change, &self.request.config)).await? {
-                    Ok(steps) => tested.migration = steps,
-                    Err(reason) => return Ok(Err(reason)),
-                }
-            }
-            let Passed { workloads, risks, other_data, preparations, .. } = passed;
-            let events = progress.events.as_ref().filter(|_| reader == index);
-            let (after, rollout) = if self.request.what.is_local {
-                futures::join!(
-                    self.verify(target, &new, events),
-                    self.roll_out(target, &before, &new)
-                )
-            } else {
-                (
-                    self.verify(target, &new, events).await,
-                    self.roll_out(target, &before, &new).await,
-                )
-            };
-            let objection = match &after {
-                Err(problem) => Some(format!("{:#}", problem.error)),
-                Ok(after) if reader == index => {
-                    target.trial.objection(after, failure, &target.required())
-                }
-                Ok(after) => target.trial.harm(after),
-            };
-            if let Some(objection) = objection {
-                return Ok(Err(named(objection)));
-            }
-            // A rollout that lost data has the more exact steps.
-            let observed = rollout?.of_workloads(&workloads).migration(&failure.finding);
-            let steps =
-                risks.into_iter().chain(if observed.is_empty() { other_data } else { observed });
-            steps.for_each(|step| push_new(&mut tested.migration, step));
-            preparations.into_iter().for_each(|step| push_new(&mut tested.preparations, step));
-            tested.trials.push((reader, after?));
+        for step in passed.preparations {
+            push_new(&mut self.preparations, step);
         }
-        Ok(Ok(tested))
     }
+}
 
-    /// The overlays that gave the Redis of another one before the fixes, and give another now.
-    async fn no_longer_the_same(&self, progress: &mut Progress) -> Result<Vec<Target>, Problem> {
-        let loading = self.loading.rooted_at(&self.copy(&progress.tree, "old")?);
-        let mut open = Vec::new();
-        for target in progress.targets.iter_mut().filter(|target| !target.same.is_empty()) {
-            let own = target.candidate.load(&loading).await;
-            for candidate in std::mem::take(&mut target.same) {
-                if candidate.load(&loading).await.has_same_redis(&own) {
-                    target.same.push(candidate);
-                } else {
-                    open.push(Target { candidate, same: Vec::new(), ..target.clone() });
-                }
-            }
-        }
-        Ok(open)
-    }
+/// Keeps the dropped changes whose finding is still `unfixed`, and each reason only once.
+fn dropped_changes_to_report(mut dropped: Vec<NotFixed>, unfixed: &[Reported]) -> Vec<NotFixed> {
+    let unfixed: BTreeSet<FindingKey> =
+        unfixed.iter().map(|reported| FindingKey::for_finding(&reported.finding)).collect();
+    let mut seen = BTreeSet::new();
+    dropped.retain(|change| {
+        let key = FindingKey::for_dropped(change);
+        unfixed.contains(&key) && seen.insert((key, change.reason.clone()))
+    });
+    dropped
+}
 
-    fn copy(&self, tree: &Tree, name: &str) -> Result<PathBuf, Problem> {
-        Ok(tree.copy_to(&self.scratch.join(name), &self.here)?)
-    }
-
-    async fn verify(
-        &self,
-        target: &Target,
-        folder: &Path,
-        events: Option<&BTreeSet<Event>>,
-    ) -> Result<Trial, Problem> {
-        let mut selection = target.demands.arguments();
-        match events {
-            Some(events) => selection.extend(events.iter().map(|event| format!("--event={event}"))),
-            None => {
-                selection
-                    .extend(self.request.events.iter().map(|event| format!("--event={event}")));
-            }
-        }
-        let trial = Trial::run(
-            &self.loading.trust,
-            folder,
-            Comparison::default(),
-            &[&self.options[..], &selection, &target.arguments()].concat(),
-        )
-        .await?;
-        Ok(Trial { is_partial: events.is_some(), ..trial })
-    }
-
-    /// Rolls the change out over data. The old manifests are rendered already, with their own
-    /// values.
-    async fn roll_out(
-        &self,
-        target: &Target,
-        set: &ManifestSet,
-        new: &Path,
-    ) -> Result<Trial, Problem> {
-        let rendered = self.scratch.join("old.yaml");
-        std::fs::write(&rendered, set.with_annotated_lives().to_yaml()?)
-            .context("the old manifests cannot be written")?;
-        let upgrade = ["--event=upgrade".into(), format!("--from={}", normal(&rendered).display())];
-        let comparison = Comparison {
-            is_old_supplied: !target.candidate.with.is_empty(),
-            ..Comparison::default()
-        };
-        Trial::run(
-            &self.loading.trust,
-            new,
-            comparison,
-            &[&self.options[..], &upgrade, &target.arguments()].concat(),
-        )
-        .await
-    }
+/// Writes a path as an argument of `verify`. A relative one starts with `./`.
+fn path_argument(path: &Path) -> String {
+    Path::new(".").join(path).components().collect::<PathBuf>().display().to_string()
 }

@@ -1,8 +1,9 @@
-//! Copies of the user's files for `fix` to edit, and the way back to the originals.
+//! Holds the user's files in memory, so that `fix` can edit and test copies of them. At the end it
+//! writes the edited files over the originals.
 
 use crate::{
     base::redact::Redactor,
-    manifest::{Edit, normal},
+    manifest::{Edit, normal, relative},
 };
 use anyhow::{Context as _, bail};
 use similar::TextDiff;
@@ -13,10 +14,35 @@ use std::{
     os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown},
     path::{Path, PathBuf},
 };
+use tempfile::NamedTempFile;
 
-/// The content of each file by its absolute path, and the files that are executable.
+/// The permission bits that let the owner, the group or others execute a file.
+const EXECUTE_BITS: u32 = 0o111;
+/// The mode of the copy of an executable file.
+const EXECUTABLE_MODE: u32 = 0o755;
+
+/// A snapshot of files, by their absolute paths.
 #[derive(Clone, Default)]
-pub(super) struct Tree(BTreeMap<PathBuf, Vec<u8>>, BTreeSet<PathBuf>);
+pub(super) struct Tree {
+    contents: BTreeMap<PathBuf, Vec<u8>>,
+    executables: BTreeSet<PathBuf>,
+}
+
+/// A file whose content differs between two trees.
+struct ChangedFile<'t> {
+    path: &'t Path,
+    old: &'t [u8],
+    new: &'t [u8],
+}
+
+/// The new content of a file, ready to be renamed over the original.
+struct StagedFile {
+    /// The path of the original in the tree.
+    path: PathBuf,
+    /// The same path with symbolic links resolved.
+    real_path: PathBuf,
+    replacement: NamedTempFile,
+}
 
 impl Tree {
     /// Reads these files and folders. Paths are relative to `here`.
@@ -24,25 +50,23 @@ impl Tree {
         here: &Path,
         paths: impl IntoIterator<Item = PathBuf>,
     ) -> anyhow::Result<Self> {
-        let (mut tree, mut open, mut seen) =
-            (Self::default(), Vec::from_iter(paths), BTreeSet::new());
-        while let Some(path) = open.pop() {
+        let mut tree = Self::default();
+        let mut pending = Vec::from_iter(paths);
+        let mut visited_folders = BTreeSet::new();
+
+        while let Some(path) = pending.pop() {
             let path = normal(&here.join(path));
             let unreadable = || format!("cannot read {}", path.display());
+            let is_skipped = path.ends_with(".git") || path.ends_with(".redis-conformance");
+
             if path.is_file() {
-                tree.0.insert(path.clone(), fs::read(&path).with_context(unreadable)?);
-                if path.metadata().with_context(unreadable)?.mode() & 0o111 != 0 {
-                    tree.1.insert(path);
+                tree.contents.insert(path.clone(), fs::read(&path).with_context(unreadable)?);
+                let mode = path.metadata().with_context(unreadable)?.mode();
+                if mode & EXECUTE_BITS != 0 {
+                    tree.executables.insert(path);
                 }
-            } else if path.is_dir()
-                && !path.ends_with(".git")
-                && !path.ends_with(".redis-conformance")
-                && seen.insert(path.canonicalize()?)
-            {
-                let entries = fs::read_dir(&path).and_then(|entries| {
-                    entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()
-                });
-                open.extend(entries.with_context(unreadable)?);
+            } else if path.is_dir() && !is_skipped && visited_folders.insert(path.canonicalize()?) {
+                pending.extend(list_folder(&path).with_context(unreadable)?);
             }
         }
         Ok(tree)
@@ -50,118 +74,138 @@ impl Tree {
 
     /// Writes all files below `root`, and returns the copy of the folder `here`.
     pub(super) fn copy_to(&self, root: &Path, here: &Path) -> anyhow::Result<PathBuf> {
-        let copy = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
-        fs::create_dir_all(copy(here))?;
-        for (path, content) in &self.0 {
-            copy(path).parent().map(fs::create_dir_all).transpose()?;
-            fs::write(copy(path), content)
-                .with_context(|| format!("cannot copy {}", path.display()))?;
-            if self.1.contains(path) {
-                fs::set_permissions(copy(path), fs::Permissions::from_mode(0o755))?;
+        let below_root = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
+        let copy_of_here = below_root(here);
+        fs::create_dir_all(&copy_of_here)?;
+
+        for (path, content) in &self.contents {
+            let copy = below_root(path);
+            if let Some(folder) = copy.parent() {
+                fs::create_dir_all(folder)?;
+            }
+            fs::write(&copy, content).with_context(|| format!("cannot copy {}", path.display()))?;
+            if self.executables.contains(path) {
+                fs::set_permissions(&copy, fs::Permissions::from_mode(EXECUTABLE_MODE))?;
             }
         }
-        Ok(copy(here))
+        Ok(copy_of_here)
     }
 
-    /// The tree with these edits, or why they cannot be made.
+    /// Returns the tree with these edits applied, or the reason why they cannot be applied.
     pub(super) fn edited(&self, here: &Path, edits: &[Edit]) -> Result<Self, String> {
-        let files = edits
-            .iter()
-            .map(Edit::file)
-            .collect::<Option<BTreeSet<_>>>()
-            .filter(|files| !files.is_empty());
-        let mut edited = self.clone();
-        for file in files.ok_or("it takes a decision or a value that the files do not hold")? {
-            let name = file.file_name().unwrap_or_default().display();
-            let content = edited
-                .0
-                .get_mut(&normal(&here.join(file)))
-                .ok_or_else(|| format!("{name} is not one of the project's files"))?;
-            let text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8"))?;
-            let text = Edit::apply(text, edits.iter().filter(|edit| edit.file() == Some(file)));
-            *content = text
-                .ok_or_else(|| format!("the change does not fit the way {name} is written"))?
-                .into();
-        }
-        if edited.0 == self.0 {
-            Err("the files already have the change".into())
-        } else {
-            Ok(edited)
-        }
-    }
-
-    pub(super) fn has(&self, text: &str) -> bool {
-        self.0.values().any(|content| String::from_utf8_lossy(content).contains(text))
-    }
-
-    /// Each file that differs in `new`, with both contents.
-    fn changes<'t>(
-        &'t self,
-        new: &'t Self,
-    ) -> impl Iterator<Item = (&'t PathBuf, &'t Vec<u8>, &'t Vec<u8>)> {
-        self.0
-            .iter()
-            .zip(new.0.values())
-            .filter(|((_, old), new)| old != new)
-            .map(|((path, old), new)| (path, old, new))
-    }
-
-    pub(super) fn diff(&self, new: &Self, here: &Path, redactor: &Redactor) -> String {
-        let of_file = |(path, old, new): (&PathBuf, &Vec<u8>, &Vec<u8>)| {
-            let name = crate::manifest::relative(here, path).display().to_string();
-            let [old, new] =
-                [old, new].map(|content| redactor.source(&String::from_utf8_lossy(content)));
-            TextDiff::from_lines(&old, &new)
-                .unified_diff()
-                .header(&format!("a/{name}"), &format!("b/{name}"))
-                .to_string()
+        let files: Option<BTreeSet<&Path>> = edits.iter().map(Edit::file).collect();
+        let files = match files {
+            Some(files) if !files.is_empty() => files,
+            _ => return Err("it takes a decision or a value that the files do not hold".into()),
         };
-        self.changes(new).map(of_file).collect()
+
+        let mut edited = self.clone();
+        for file in files {
+            let name = file.file_name().unwrap_or_default().display();
+            let Some(content) = edited.contents.get_mut(&normal(&here.join(file))) else {
+                return Err(format!("{name} is not one of the project's files"));
+            };
+            let old_text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8"))?;
+
+            let edits_of_file = edits.iter().filter(|edit| edit.file() == Some(file));
+            let Some(new_text) = Edit::apply(old_text, edits_of_file) else {
+                return Err(format!("the change does not fit the way {name} is written"));
+            };
+            *content = new_text.into_bytes();
+        }
+
+        if edited.contents == self.contents {
+            return Err("the files already have the change".into());
+        }
+        Ok(edited)
     }
 
-    /// Replaces the originals by their versions in `new`: all of them, or none if any file has
-    /// changed since it was read.
-    pub(super) fn write(&self, new: &Self) -> anyhow::Result<Vec<PathBuf>> {
-        let mut staged = Vec::new();
-        for (path, _, content) in self.changes(new) {
-            let stage = || -> io::Result<_> {
-                let real = path.canonicalize()?;
-                // A rename would replace a file that may not be written.
-                let metadata = fs::File::options().append(true).open(&real)?.metadata()?;
-                let mut file =
-                    tempfile::NamedTempFile::new_in(real.parent().unwrap_or(Path::new("/")))?;
-                file.write_all(content)?;
-                match fchown(&file, Some(metadata.uid()), Some(metadata.gid())) {
-                    // Only root can give a file away. Others get it, as with an editor.
-                    Err(error) if error.kind() != io::ErrorKind::PermissionDenied => {
-                        return Err(error);
-                    }
-                    _ => {}
-                }
-                file.as_file().set_permissions(metadata.permissions())?;
-                Ok((path.clone(), real, file))
-            };
-            staged.push(stage().with_context(|| {
-                format!("cannot write {}; no file was changed", path.display())
-            })?);
-        }
-        if let Some((path, _)) = self
-            .0
-            .iter()
-            .find(|(path, old)| !staged.is_empty() && fs::read(path).ok().as_ref() != Some(old))
-        {
-            bail!(
-                "{} changed while the fixes were tested; no file was changed. Run fix again",
-                path.display()
-            );
-        }
-        staged
-            .into_iter()
-            .map(|(path, real, file)| {
-                file.persist(real).map(|_| path).context("cannot replace a file")
-            })
-            .collect()
+    /// Whether any file contains this text.
+    pub(super) fn has(&self, text: &str) -> bool {
+        self.contents.values().any(|content| String::from_utf8_lossy(content).contains(text))
     }
+
+    /// Returns the files that differ in `edited`, which must have the same paths as this tree.
+    fn changed_files<'t>(&'t self, edited: &'t Self) -> Vec<ChangedFile<'t>> {
+        let mut changed = Vec::new();
+        for ((path, old), new) in self.contents.iter().zip(edited.contents.values()) {
+            if old != new {
+                changed.push(ChangedFile { path, old, new });
+            }
+        }
+        changed
+    }
+
+    /// Returns a unified diff from this tree to `edited`, without secrets.
+    pub(super) fn diff(&self, edited: &Self, here: &Path, redactor: &Redactor) -> String {
+        self.changed_files(edited).iter().map(|file| file.diff(here, redactor)).collect()
+    }
+
+    /// Replaces the originals by their versions in `edited`: all of them, or none if any file has
+    /// changed since it was read. Returns the paths of the replaced files.
+    pub(super) fn write(&self, edited: &Self) -> anyhow::Result<Vec<PathBuf>> {
+        let mut staged_files = Vec::new();
+        for file in self.changed_files(edited) {
+            let failure = || format!("cannot write {}; no file was changed", file.path.display());
+            staged_files.push(file.stage().with_context(failure)?);
+        }
+        if staged_files.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        for (path, content) in &self.contents {
+            let is_unchanged = fs::read(path).is_ok_and(|on_disk| on_disk == *content);
+            if !is_unchanged {
+                bail!(
+                    "{} changed while the fixes were tested; no file was changed. Run fix again",
+                    path.display()
+                );
+            }
+        }
+
+        let mut written = Vec::new();
+        for StagedFile { path, real_path, replacement } in staged_files {
+            replacement.persist(real_path).context("cannot replace a file")?;
+            written.push(path);
+        }
+        Ok(written)
+    }
+}
+
+impl ChangedFile<'_> {
+    fn diff(&self, here: &Path, redactor: &Redactor) -> String {
+        let name = relative(here, self.path).display().to_string();
+        let old = redactor.source(&String::from_utf8_lossy(self.old));
+        let new = redactor.source(&String::from_utf8_lossy(self.new));
+        TextDiff::from_lines(&old, &new)
+            .unified_diff()
+            .header(&format!("a/{name}"), &format!("b/{name}"))
+            .to_string()
+    }
+
+    /// Writes the new content to a temporary file beside the original, with the original's owner
+    /// and permissions.
+    fn stage(&self) -> io::Result<StagedFile> {
+        let real_path = self.path.canonicalize()?;
+        // Opening the original for writing fails if it is read-only. A rename would replace it.
+        let metadata = fs::File::options().append(true).open(&real_path)?.metadata()?;
+
+        let mut replacement = NamedTempFile::new_in(real_path.parent().unwrap_or(Path::new("/")))?;
+        replacement.write_all(self.new)?;
+
+        // Only root can give a file away. Any other user becomes its owner, as with an editor.
+        if let Err(error) = fchown(&replacement, Some(metadata.uid()), Some(metadata.gid()))
+            && error.kind() != io::ErrorKind::PermissionDenied
+        {
+            return Err(error);
+        }
+        replacement.as_file().set_permissions(metadata.permissions())?;
+        Ok(StagedFile { path: self.path.to_owned(), real_path, replacement })
+    }
+}
+
+fn list_folder(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
 }
 
 #[cfg(test)]
@@ -179,7 +223,7 @@ mod tests {
             for form in commands.chain(variables).chain(made_up::LINES.iter().map(|form| (*form).to_owned())) {
                 let [old, new] = ["old", "new"].map(|word| {
                     let content = format!("{}\nchanged: {word}\n", password.written(&form));
-                    Tree(BTreeMap::from([(PathBuf::from("/file"), content.into_bytes())]), BTreeSet::new())
+                    Tree { contents: BTreeMap::from([(PathBuf::from("/file"), content.into_bytes())]), executables: BTreeSet::new() }
                 });
                 let diff = old.diff(&new, Path::new("/"), &Redactor::default());
                 assert!(made_up::leaks(&diff).is_empty() && diff.contains("+changed: new"), "{diff}");
@@ -198,7 +242,10 @@ mod tests {
         #[case] new: &str,
         #[case] expected: &str,
     ) {
-        let tree = Tree(BTreeMap::from([(PathBuf::from("/a"), content.to_vec())]), BTreeSet::new());
+        let tree = Tree {
+            contents: BTreeMap::from([(PathBuf::from("/a"), content.to_vec())]),
+            executables: BTreeSet::new(),
+        };
         let edit = Edit::replace(&Place { line: 1, ..Place::of_file(file) }, "", "old", new);
         let reason = tree.edited(Path::new("/"), &[edit]).err().expect("a refusal");
         assert!(reason.contains(expected), "{reason}");

@@ -3,7 +3,7 @@
 use crate::{
     base::trust::Trust,
     manifest::applications::Origin,
-    rules::{self, Category},
+    rules::{self, Category, push_new},
     scenario::{
         problem::Problem,
         protocol::{Call, Comparison, Request},
@@ -12,10 +12,14 @@ use crate::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
         change::{Changes, Turn},
         finding::{Basis, Finding, Severity},
-        survival::{Details, Event},
+        survival::{Details, Event, Survival},
     },
 };
 use std::{collections::BTreeSet, path::Path};
+
+/// An exit code that is not in this list counts as worse than all of these.
+const EXITS_WORST_FIRST: [Exit; 4] =
+    [Exit::Violated, Exit::Unusable, Exit::Undecided, Exit::Conformant];
 
 /// The result of one `verify`.
 #[derive(Clone)]
@@ -26,43 +30,24 @@ pub(super) struct Trial {
     pub(super) is_partial: bool,
 }
 
-/// Makes findings of the hints that the files do not accept. A repair can turn a hint into a
-/// warning, and is no worse for that.
-fn count_hints(details: &mut Details) {
-    for finding in &mut details.findings {
-        finding.is_hint &=
-            details.for_development || details.may_lose_data && finding.basis == Basis::Observed;
-    }
-}
-
 impl Trial {
+    /// A result without scenarios, for a deployment that did not run.
     pub(super) fn without_run(exit: Exit, reason: String) -> Self {
         Self { is_partial: false, verdict: Verdict::default(), ending: Ending { exit, reason } }
     }
 
-    /// The results of several deployments, with the worst ending.
+    /// Merges the results of several deployments, and keeps the worst ending.
     pub(super) fn together(trials: Vec<Self>) -> Self {
-        let rank = |exit: Exit| {
-            [Exit::Violated, Exit::Unusable, Exit::Undecided, Exit::Conformant]
-                .iter()
-                .position(|known| *known == exit)
-        };
-        let ending = trials
-            .iter()
-            .map(|trial| &trial.ending)
-            .min_by_key(|ending| rank(ending.exit))
-            .cloned();
-        let verdict = Verdict {
-            scenarios: trials.into_iter().flat_map(|trial| trial.verdict.scenarios).collect(),
-            ..Verdict::default()
-        };
-        Self {
-            is_partial: false,
-            verdict,
-            ending: ending.unwrap_or(Ending { exit: Exit::Undecided, reason: String::new() }),
-        }
+        let rank = |exit: Exit| EXITS_WORST_FIRST.iter().position(|known| *known == exit);
+        let worst = trials.iter().map(|trial| &trial.ending).min_by_key(|ending| rank(ending.exit));
+        let ending =
+            worst.cloned().unwrap_or(Ending { exit: Exit::Undecided, reason: String::new() });
+
+        let scenarios = trials.into_iter().flat_map(|trial| trial.verdict.scenarios).collect();
+        Self { is_partial: false, verdict: Verdict { scenarios, ..Verdict::default() }, ending }
     }
 
+    /// Runs `verify` with these arguments in `folder`.
     pub(super) async fn run(
         trust: &Trust,
         folder: &Path,
@@ -77,6 +62,7 @@ impl Trial {
             shows_log: false,
         };
         let ended = call.run(|_, _| {}).await?;
+
         let exit = ended.exit.unwrap_or(Exit::Unusable);
         if exit == Exit::Interrupted {
             return Err(Problem::interrupted());
@@ -84,52 +70,38 @@ impl Trial {
         let Some((results, reason)) = ended.results else {
             return Err(Problem { exit, error: anyhow::anyhow!(ended.failure()) });
         };
-        let (mut scenarios, ending) = (results.scenarios, Ending { exit, reason });
-        scenarios
-            .iter_mut()
-            .flat_map(|scenario| &mut scenario.survival)
-            .for_each(|survival| count_hints(&mut survival.details));
-        Ok(Self { is_partial: false, verdict: Verdict { scenarios, ..Verdict::default() }, ending })
+
+        let mut scenarios = results.scenarios;
+        for survival in scenarios.iter_mut().flat_map(|scenario| &mut scenario.survival) {
+            promote_hints(&mut survival.details);
+        }
+        Ok(Self {
+            is_partial: false,
+            verdict: Verdict { scenarios, ..Verdict::default() },
+            ending: Ending { exit, reason },
+        })
     }
 
-    /// The findings that fail the run: errors, and the causes of losses at required events. Also
-    /// what is predicted for a required event or for one that ran: a run may miss it by luck, and
-    /// the next `fix` would then change more.
+    /// Returns the findings to fix, in the order in which to try them: errors, the causes of losses
+    /// at required events, and predictions.
+    ///
+    /// Predictions count because a run may miss the fault by luck, and the next `fix` would then
+    /// change more.
     pub(super) fn failures(&self, required: &[Event]) -> Vec<Reported> {
-        let (findings, survivals) = (self.verdict.findings(), self.verdict.survivals());
-        let is_failed = |ids: &[usize]| {
-            ids.iter().any(|&index| {
-                findings[index].finding.place.is_none()
-                    && findings[index].finding.severity == Severity::Error
-            })
-        };
-        // A limit of the config file adds an error without a line, and its cause is a warning.
-        let results = survivals.iter().flat_map(|redis| &redis.results);
-        let lost = results.filter(|(event, result)| {
-            result.worst.loses() && (required.contains(event) || is_failed(&result.findings))
-        });
-        let causes: Vec<usize> =
-            lost.flat_map(|(_, result)| result.explained_by(&findings)).collect();
-        let is_predicted = |finding: &Finding| {
-            finding.basis == Basis::Predicted
-                && finding
-                    .events
-                    .iter()
-                    .any(|event| required.contains(event) || !event.is_on_request())
-        };
-        let fails = |(index, Reported { finding, .. }): &(usize, &Reported)| {
-            finding.severity == Severity::Error
-                || causes.contains(index)
-                || finding.accepted.is_none() && is_predicted(finding)
-        };
-        let mut failures: Vec<Reported> = findings
-            .iter()
-            .enumerate()
-            .filter(fails)
-            .map(|(_, reported)| reported.clone())
-            .collect();
-        // Errors go first. A fault of the Sentinels can hold up an election for several times
-        // `failover-timeout`, in every trial that has it.
+        let findings = self.verdict.findings();
+        let causes = self.causes_of_forbidden_losses(&findings, required);
+
+        let mut failures = Vec::new();
+        for (index, reported) in findings.into_iter().enumerate() {
+            let finding = &reported.finding;
+            let is_error = finding.severity == Severity::Error;
+            if is_error || causes.contains(&index) || is_open_prediction(finding, required) {
+                failures.push(reported);
+            }
+        }
+
+        // Errors go first, and then faults of the Sentinels. Such a fault can hold up an election
+        // for several times `failover-timeout`, in every trial that has it.
         failures.sort_by_key(|Reported { finding, .. }| {
             (
                 finding.severity != Severity::Error,
@@ -139,95 +111,125 @@ impl Trial {
         failures
     }
 
-    /// Why `after` is no improvement on this trial; `None` if the finding is gone and nothing got
-    /// worse.
+    /// Returns the indices of the `findings` that explain a loss at a required event, or a loss
+    /// that breaks a limit of the config file.
+    fn causes_of_forbidden_losses(&self, findings: &[Reported], required: &[Event]) -> Vec<usize> {
+        let mut causes = Vec::new();
+        for redis in self.verdict.survivals() {
+            for (event, result) in &redis.results {
+                if !result.worst.loses() {
+                    continue;
+                }
+                let breaks_a_limit =
+                    result.findings.iter().any(|&index| is_broken_limit(&findings[index].finding));
+                if required.contains(event) || breaks_a_limit {
+                    causes.extend(result.explained_by(findings));
+                }
+            }
+        }
+        causes
+    }
+
+    /// Returns why `after` is no improvement on this trial, or `None` if the `fixed` finding is
+    /// gone and nothing got worse.
     pub(super) fn objection(
         &self,
         after: &Self,
         fixed: &Reported,
         required: &[Event],
     ) -> Option<String> {
-        let is_same = |other: &Reported| {
-            // A container can have several reasons not to start.
-            let is_start = rules::category(&other.finding.id) == Category::Start;
-            (&other.finding.id, &other.finding.subject)
-                == (&fixed.finding.id, &fixed.finding.subject)
-                && (!is_start || other.excerpt == fixed.excerpt)
-        };
-        if after.failures(required).iter().any(is_same) {
+        if after.failures(required).iter().any(|failure| is_same_finding(failure, fixed)) {
             return Some("the finding is still there".into());
         }
         self.harm(after)
     }
 
-    /// What is worse in `after`, or why nobody can say.
+    /// Returns what is worse in `after`, or why `after` cannot be judged. `None` means no harm.
     pub(super) fn harm(&self, after: &Self) -> Option<String> {
-        if !matches!(after.ending.exit, Exit::Conformant | Exit::Violated)
-            && after.verdict.events().all(|(_, result)| result.acknowledged == 0)
-            || after
-                .verdict
-                .scenarios
-                .iter()
-                .any(|scenario| scenario.outcome.standing() == Standing::Broken)
-        {
+        if after.is_inconclusive() {
             return Some(after.ending.reason.clone());
         }
+
         let mut changes = Changes::default();
-        changes.add("", &self.at_events_of(after), &after.at_events_of(self));
+        changes.add("", &self.verdict_comparable_to(after), &after.verdict_comparable_to(self));
         // A new error at an event that failed before was hidden by the fixed one.
-        let has_failed = |what: &str| {
-            self.verdict.events().any(|(scenario, result)| {
-                result.event.words() == what && scenario.outcome.standing() == Standing::Violated
-            })
-        };
         let worse = changes
             .turned(&[Turn::Worse])
-            .find(|change| change.fate_got_worse() || !has_failed(&change.what))?;
-        let findings = worse
-            .findings
-            .iter()
-            .map(|index| changes.findings[*index].finding.text.trim_end_matches('.').to_owned());
-        let why = if worse.why.is_empty() { findings.collect() } else { worse.why.clone() };
-        Some(format!(
-            "{} got worse: {}",
-            worse.what,
-            if why.is_empty() { after.ending.reason.clone() } else { why.join("; ") }
-        ))
+            .find(|change| change.fate_got_worse() || !self.has_failed_at(&change.what))?;
+
+        let mut reasons = worse.why.clone();
+        if reasons.is_empty() {
+            for &index in &worse.findings {
+                let text = &changes.findings[index].finding.text;
+                reasons.push(text.trim_end_matches('.').to_owned());
+            }
+        }
+        if reasons.is_empty() {
+            reasons.push(after.ending.reason.clone());
+        }
+        Some(format!("{} got worse: {}", worse.what, reasons.join("; ")))
     }
 
+    /// Whether a scenario is broken, or the run has neither a verdict nor an acknowledged write.
+    fn is_inconclusive(&self) -> bool {
+        let has_verdict = matches!(self.ending.exit, Exit::Conformant | Exit::Violated);
+        let has_writes = self.verdict.events().any(|(_, result)| result.acknowledged > 0);
+        let mut scenarios = self.verdict.scenarios.iter();
+        let is_broken = scenarios.any(|scenario| scenario.outcome.standing() == Standing::Broken);
+        is_broken || !(has_verdict || has_writes)
+    }
+
+    /// Whether the scenario of an event is violated. `event_name` is as in reports: `pod deleted`.
+    fn has_failed_at(&self, event_name: &str) -> bool {
+        self.verdict.events().any(|(scenario, result)| {
+            result.event.words() == event_name && scenario.outcome.standing() == Standing::Violated
+        })
+    }
+
+    /// Returns the events that ran.
     pub(super) fn events(&self) -> BTreeSet<Event> {
         self.verdict.events().map(|(_, result)| result.event).collect()
     }
 
-    /// Without the events that a partial trial has left out.
-    fn at_events_of(&self, other: &Self) -> Verdict {
-        let (mut verdict, events) = (self.verdict.clone(), other.events());
-        verdict.scenarios.retain(|scenario| {
-            !other.is_partial
-                || scenario.survival.as_ref().is_some_and(|result| events.contains(&result.event))
-        });
+    /// Returns the verdict without the events that `other` has left out, if that trial is partial.
+    fn verdict_comparable_to(&self, other: &Self) -> Verdict {
+        let mut verdict = self.verdict.clone();
+        if other.is_partial {
+            let events = other.events();
+            verdict.scenarios.retain(|scenario| {
+                scenario.survival.as_ref().is_some_and(|result| events.contains(&result.event))
+            });
+        }
         verdict
     }
 
-    /// Few events at which all these findings showed; `None` if that saves nothing.
+    /// Returns a small set of events that includes the `required` ones and shows all these
+    /// `failures`. Returns `None` if running only these saves nothing.
     pub(super) fn events_showing(
         &self,
         failures: &[Reported],
         required: &[Event],
     ) -> Option<BTreeSet<Event>> {
-        let (ran, mut chosen) = (self.events(), BTreeSet::from_iter(required.iter().copied()));
-        let mut lists: Vec<&Vec<Event>> =
+        let ran = self.events();
+        let mut chosen: BTreeSet<Event> = required.iter().copied().collect();
+
+        let mut events_by_failure: Vec<&Vec<Event>> =
             failures.iter().map(|failure| &failure.finding.events).collect();
-        lists.sort_by_key(|events| events.len());
-        for events in lists {
-            if !events.iter().any(|event| chosen.contains(event)) {
-                chosen.insert(*events.iter().find(|event| ran.contains(event)).or(ran.first())?);
+        events_by_failure.sort_by_key(|events| events.len());
+        for events in events_by_failure {
+            let is_shown = events.iter().any(|event| chosen.contains(event));
+            if !is_shown {
+                let event = events.iter().find(|event| ran.contains(event)).or(ran.first())?;
+                chosen.insert(*event);
             }
         }
-        (self.is_partial || chosen.len() < ran.len()).then_some(chosen)
+
+        let saves_events = self.is_partial || chosen.len() < ran.len();
+        saves_events.then_some(chosen)
     }
 
-    /// Only the results of these workloads: a neighbour loses at a restart what it lost before.
+    /// Keeps only the results of these workloads. Another Redis loses at a restart only the data
+    /// that it lost before the change too.
     pub(super) fn of_workloads(mut self, workloads: &BTreeSet<String>) -> Self {
         self.verdict.scenarios.retain(|scenario| {
             scenario.survival.as_ref().is_none_or(|survival| workloads.contains(&survival.redis))
@@ -235,55 +237,97 @@ impl Trial {
         self
     }
 
-    /// For a trial of the upgrade: why the rollout endangers existing data, and what to do. Empty
-    /// if it is safe.
+    /// For a trial of the upgrade, returns why the rollout endangers existing data and what to do.
+    /// The list is empty if the rollout is safe.
     pub(super) fn migration(&self, fixed: &Finding) -> Vec<String> {
-        let mut results =
-            self.verdict.events().filter(|(scenario, _)| !scenario.has_no_data_to_keep());
-        // An upgrade that was not tried shows nothing.
-        let has_results = self.verdict.events().next().is_some()
-            || self.verdict.scenarios.iter().any(ScenarioResult::has_no_data_to_keep);
-        // An inferred use may be wrong.
-        let may_lose = |details: &Details| {
-            details.may_lose_data
-                && details.purpose.as_ref().is_some_and(|known| known.origin == Origin::Stated)
-        };
-        let keeps_data = results.all(|(_, result)| {
-            result.acknowledged > 0
-                && (!result.loses() || may_lose(&result.details))
-                && !result.stays_down()
-        });
         let findings = self.verdict.findings();
         let is_refused =
             findings.iter().any(|reported| rules::is_refused_update(&reported.finding));
-        if has_results && keeps_data && !is_refused {
+        if self.shows_that_data_is_kept() && !is_refused {
             return Vec::new();
         }
-        let is_of_rollout = |finding: &&Finding| {
-            finding.basis == Basis::Observed
-                && finding.events.iter().any(|event| event.changes_manifests())
-        };
-        let of_rollout = findings.iter().map(|reported| &reported.finding).filter(is_of_rollout);
-        let mut steps: Vec<String> = of_rollout
-            .flat_map(|finding| {
-                [Some(finding.text.clone()), finding.fix.clone().map(|fix| fix.text)]
-            })
-            .flatten()
-            .collect();
+
+        let mut steps = Vec::new();
+        for Reported { finding, .. } in findings {
+            if is_observed_at_rollout(&finding) {
+                push_new(&mut steps, finding.text);
+                if let Some(fix) = finding.fix {
+                    push_new(&mut steps, fix.text);
+                }
+            }
+        }
         if steps.is_empty() {
             steps.push(format!(
                 "The rollout did not show that the data is kept: {}.",
                 self.ending.reason
             ));
         }
-        steps.extend(
-            fixed.fix.iter().filter(|fix| !fix.safe_for_existing_data).map(|fix| fix.text.clone()),
-        );
-        let mut seen = BTreeSet::new();
-        steps.retain(|step| seen.insert(step.clone()));
+
+        if let Some(fix) = &fixed.fix
+            && !fix.safe_for_existing_data
+        {
+            push_new(&mut steps, fix.text.clone());
+        }
         steps.push("Back the data up before the rollout.".into());
         steps
     }
+
+    fn shows_that_data_is_kept(&self) -> bool {
+        // An upgrade that was not tried shows nothing.
+        let has_results = self.verdict.events().next().is_some()
+            || self.verdict.scenarios.iter().any(ScenarioResult::has_no_data_to_keep);
+        let mut with_data =
+            self.verdict.events().filter(|(scenario, _)| !scenario.has_no_data_to_keep());
+        has_results && with_data.all(|(_, result)| is_safe_upgrade(result))
+    }
+}
+
+/// Turns hints into ordinary findings, unless the files accept the risk. A repair can turn a hint
+/// into a warning, and must not count as worse for that.
+fn promote_hints(details: &mut Details) {
+    for finding in &mut details.findings {
+        let is_accepted_loss = details.may_lose_data && finding.basis == Basis::Observed;
+        if !details.for_development && !is_accepted_loss {
+            finding.is_hint = false;
+        }
+    }
+}
+
+/// A limit of the config file adds an error without a line. Its cause is only a warning.
+fn is_broken_limit(finding: &Finding) -> bool {
+    finding.place.is_none() && finding.severity == Severity::Error
+}
+
+/// Whether a finding is not accepted, and is predicted for an event that is required or that runs
+/// by default.
+fn is_open_prediction(finding: &Finding, required: &[Event]) -> bool {
+    let is_relevant = |event: &Event| required.contains(event) || !event.is_on_request();
+    finding.accepted.is_none()
+        && finding.basis == Basis::Predicted
+        && finding.events.iter().any(is_relevant)
+}
+
+fn is_same_finding(left: &Reported, right: &Reported) -> bool {
+    if left.finding.id != right.finding.id || left.finding.subject != right.finding.subject {
+        return false;
+    }
+    // A container can have several reasons not to start, so their lines must match too.
+    rules::category(&left.finding.id) != Category::Start || left.excerpt == right.excerpt
+}
+
+fn is_observed_at_rollout(finding: &Finding) -> bool {
+    finding.basis == Basis::Observed && finding.events.iter().any(|event| event.changes_manifests())
+}
+
+/// Whether Redis had data, came back, and lost nothing that its use needs.
+fn is_safe_upgrade(result: &Survival) -> bool {
+    // An inferred use may be wrong, so only a stated one excuses a loss.
+    let details = &result.details;
+    let is_use_stated = details.purpose.as_ref().is_some_and(|used| used.origin == Origin::Stated);
+    let may_lose_data = details.may_lose_data && is_use_stated;
+
+    let keeps_needed_data = !result.loses() || may_lose_data;
+    result.acknowledged > 0 && keeps_needed_data && !result.stays_down()
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@ use anyhow::Context as _;
 use std::cell::Cell;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The Redis and Sentinel pods that may run at once. Runs get theirs in the order in which they
-/// ask.
+/// The Redis and Sentinel pods that may run at once. Runs get their pods in the order in which they
+/// ask for them.
 pub(super) struct PodBudget {
     total: usize,
     free: Semaphore,
-    /// The sum of what the waiting and the running runs could use.
+    /// How many pods the waiting and the running runs could use together.
     demand: Cell<usize>,
 }
 
@@ -17,29 +17,29 @@ pub(super) struct PodBudget {
 pub(super) struct Share<'b> {
     pub(super) pods: usize,
     _permit: SemaphorePermit<'b>,
-    _demand: Demand<'b>,
+    _demand: PodDemand<'b>,
 }
 
-/// Counts in [`PodBudget::demand`] while it exists.
-struct Demand<'b> {
+/// The pods that one run could use. They count in [`PodBudget::demand`] until this is dropped.
+struct PodDemand<'b> {
     sum: &'b Cell<usize>,
     pods: usize,
 }
 
-impl<'b> Demand<'b> {
+impl<'b> PodDemand<'b> {
     fn add(sum: &'b Cell<usize>, pods: usize) -> Self {
         sum.set(sum.get() + pods);
         Self { sum, pods }
     }
 
-    fn of_others(&self) -> usize {
+    fn of_other_runs(&self) -> usize {
         self.sum.get() - self.pods
     }
 }
 
-impl Drop for Demand<'_> {
+impl Drop for PodDemand<'_> {
     fn drop(&mut self) {
-        self.sum.set(self.of_others());
+        self.sum.set(self.of_other_runs());
     }
 }
 
@@ -48,15 +48,17 @@ impl PodBudget {
         Self { total, free: Semaphore::new(total), demand: Cell::new(0) }
     }
 
-    /// Waits for up to `wanted` pods. A run gets what the others leave, and at least half, so that
-    /// both versions run side by side.
+    /// Waits for up to `wanted` pods. A run may take the pods that the other runs do not want, and
+    /// always half of the total, so that both versions run side by side.
     pub(super) async fn take(&self, wanted: usize) -> anyhow::Result<Share<'_>> {
-        let demand = Demand::add(&self.demand, wanted.min(self.total));
-        // The runs that start with this one must have asked too.
+        let demand = PodDemand::add(&self.demand, wanted.min(self.total));
+        // Lets the runs that start together with this one add their demand first.
         tokio::task::yield_now().await;
 
-        let left = self.total.saturating_sub(demand.of_others());
-        let pods = wanted.min(left.max(self.total / 2)).max(1);
+        let unclaimed = self.total.saturating_sub(demand.of_other_runs());
+        let allowed = unclaimed.max(self.total / 2);
+        let pods = wanted.min(allowed).max(1);
+
         let permits = u32::try_from(pods).context("--jobs is too large")?;
         let permit = self.free.acquire_many(permits).await.context("no run can start")?;
         Ok(Share { pods, _permit: permit, _demand: demand })

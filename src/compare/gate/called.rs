@@ -1,7 +1,8 @@
 //! Finds the files of a repository that shell commands may use, directly or through the scripts
 //! that they call.
 //!
-//! Commands can change their folder, so a path matches by its end. A variable matches any name.
+//! The commands are only read, never run. They can change their folder, so a word matches a file by
+//! the suffix of its path: `ops/a.sh` may mean `deploy/ops/a.sh`. A variable matches any name.
 
 use super::{
     recipes::{self, Recipe},
@@ -19,199 +20,236 @@ const SHELL_EXTENSIONS: [&str; 2] = ["sh", "bash"];
 /// Files that a program can also import without their extension.
 const MODULE_EXTENSIONS: [&str; 8] = ["py", "lua", "js", "mjs", "cjs", "ts", "rb", "pl"];
 /// The files that run if their folder is imported.
-const MODULES_OF_FOLDERS: [&str; 3] = ["__init__", "__main__", "index"];
-const IMPORTS: [&str; 5] = ["import", "from", "require", "require_relative", "-m"];
+const PACKAGE_ENTRY_POINTS: [&str; 3] = ["__init__", "__main__", "index"];
+/// The words that the names of modules follow.
+const IMPORT_KEYWORDS: [&str; 5] = ["import", "from", "require", "require_relative", "-m"];
 /// Commands that take folders of scripts.
 const FOLDER_RUNNERS: [&str; 2] = ["run-parts", "find"];
 /// Commands that run a file which their arguments need not name.
 const INTERPRETERS: [&str; 9] =
     ["sh", "bash", "source", ".", "eval", "xargs", "python", "python3", "node"];
 
-/// What some commands use.
+/// The files and folders that some commands may use.
 #[derive(Default)]
 pub(super) struct Used {
     /// The scripts, each with the part of its text that may run.
     pub(super) scripts: BTreeMap<PathBuf, String>,
-    /// The other files that are named.
+    /// The other files that the commands name.
     pub(super) data: BTreeSet<PathBuf>,
     /// The folders that `kubectl` may apply.
     pub(super) applied: BTreeSet<PathBuf>,
-    /// If the commands call any script, the shell scripts to which no name leads. A computed one
-    /// might.
+    /// The shell scripts that no command names, but that a computed name might lead to. Empty if
+    /// the commands call no script at all.
     pub(super) unnamed_scripts: BTreeSet<PathBuf>,
 }
 
-/// What the `commands` use among `files`, if they start in one of the `folders`.
+/// A part of a named script or Makefile. It runs only if a command asks for its target.
+struct PendingRecipe {
+    file: PathBuf,
+    recipe: Recipe,
+}
+
+/// Returns which of the `files` the `commands` may use, if they start in one of the `folders`.
 pub(super) fn used_by(commands: &[&str], folders: &[PathBuf], mut files: Vec<PathBuf>) -> Used {
-    let mut named = Mentions { folders: folders.iter().cloned().collect(), ..Mentions::default() };
+    let mut mentions =
+        Mentions { folders: folders.iter().cloned().collect(), ..Mentions::default() };
     for command in commands {
-        named.read(command);
+        mentions.add_script(command);
     }
     let all_folders: BTreeSet<PathBuf> =
         files.iter().filter_map(|file| file.parent().map(Path::to_owned)).collect();
 
+    // A recipe that runs may name further files and targets, so repeat until no new recipe runs.
     let mut used = Used::default();
-    let mut waiting: Vec<(PathBuf, Recipe)> = Vec::new();
+    let mut pending: Vec<PendingRecipe> = Vec::new();
     loop {
-        for file in files.extract_if(.., |file| named.leads_to(file)) {
+        for file in files.extract_if(.., |file| mentions.may_use(file)) {
             if is_script(&file) {
-                let text =
-                    String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
-                waiting.extend(
-                    recipes::of_file(&file, &text).into_iter().map(|recipe| (file.clone(), recipe)),
-                );
+                pending.extend(read_recipes(&file));
             } else {
                 used.data.insert(file);
             }
         }
-        let running: Vec<_> =
-            waiting.extract_if(.., |(_, recipe)| recipe.runs_for(&named.targets)).collect();
+
+        let running: Vec<PendingRecipe> =
+            pending.extract_if(.., |part| part.recipe.runs_for(&mentions.targets)).collect();
         if running.is_empty() {
             break;
         }
 
-        for (file, recipe) in running {
-            named.read(&recipe.text);
-            named.targets.extend(recipe.prerequisites);
-            named.folders.extend(file.parent().map(Path::to_owned));
+        for PendingRecipe { file, recipe } in running {
+            mentions.add_script(&recipe.text);
+            mentions.targets.extend(recipe.prerequisites);
+            mentions.folders.extend(file.parent().map(Path::to_owned));
             used.scripts.entry(file).or_default().push_str(&recipe.text);
         }
     }
 
-    used.applied = all_folders.into_iter().filter(|folder| named.applies(folder)).collect();
-    if named.calls_a_script || !used.scripts.is_empty() {
+    used.applied = all_folders.into_iter().filter(|folder| mentions.may_apply(folder)).collect();
+    if mentions.calls_a_script || !used.scripts.is_empty() {
         used.unnamed_scripts = files.into_iter().filter(|file| is_shell_script(file)).collect();
     }
     used
 }
 
-/// What the commands that were read so far name.
+fn read_recipes(file: &Path) -> Vec<PendingRecipe> {
+    let bytes = fs::read(file).unwrap_or_default();
+    recipes::of_file(file, &String::from_utf8_lossy(&bytes))
+        .into_iter()
+        .map(|recipe| PendingRecipe { file: file.to_owned(), recipe })
+        .collect()
+}
+
+/// The paths, modules and targets that the commands have named so far.
 #[derive(Default)]
 struct Mentions {
-    /// Where they start, and where the called scripts are.
+    /// The folders in which the commands start, and those of the called scripts.
     folders: BTreeSet<PathBuf>,
-    /// Each word as the end of a path.
+    /// Each word without wildcards, as the suffix of a path.
     paths: BTreeSet<PathBuf>,
-    patterns: BTreeMap<PathBuf, Pattern>,
+    /// Each word with wildcards that looks like a path.
+    patterns: BTreeMap<PathBuf, PathPattern>,
+    /// The imported modules, as suffixes of paths without an extension.
     modules: BTreeSet<PathBuf>,
     /// The targets of task runners, which may have wildcards.
     targets: BTreeSet<String>,
     /// The arguments of `-k` and `-f`.
     applied: BTreeSet<PathBuf>,
+    /// Whether a command may run a script whose name is not in the text.
     calls_a_script: bool,
 }
 
 impl Mentions {
-    fn read(&mut self, text: &str) {
+    fn add_script(&mut self, text: &str) {
         for command in shell_words::commands(text) {
-            self.read_command(&command.iter().map(String::as_str).collect::<Vec<_>>());
+            let words: Vec<&str> = command.iter().map(String::as_str).collect();
+            self.add_command(&words);
         }
     }
 
-    fn read_command(&mut self, words: &[&str]) {
-        self.calls_a_script |= shell_words::program(words).is_some_and(runs_a_file);
+    fn add_command(&mut self, words: &[&str]) {
+        self.calls_a_script |= shell_words::program(words).is_some_and(may_run_unnamed_file);
         self.targets.extend(recipes::targets_of_command(words));
 
         for word in words {
             self.add_path(word);
         }
-        for folder in words.iter().skip_while(|word| !FOLDER_RUNNERS.contains(word)).skip(1) {
+        for folder in words_after(words, &FOLDER_RUNNERS) {
             self.add_path(&format!("{}/*", folder.trim_end_matches('/')));
         }
-        let imported: Vec<String> = words
-            .iter()
-            .skip_while(|word| !IMPORTS.contains(word))
-            .skip(1)
-            .map(|word| word.replace('.', "/"))
-            .collect();
-        for module in &imported {
-            // `from store import keys` may mean `store/keys.py`.
-            self.modules
-                .extend([end_of_path(module), end_of_path(&format!("{}/{module}", imported[0]))]);
-        }
-        for pair in words.windows(2).filter(|pair| ["-k", "-f"].contains(&pair[0])) {
-            self.applied.insert(end_of_path(pair[1]));
+        self.add_modules(words_after(words, &IMPORT_KEYWORDS));
+        for pair in words.windows(2) {
+            if let ["-k" | "-f", argument] = pair {
+                self.applied.insert(path_suffix(argument));
+            }
         }
     }
 
     fn add_path(&mut self, word: &str) {
-        let path = end_of_path(word);
+        let path = path_suffix(word);
         let text = path.to_string_lossy().into_owned();
-        // An absolute path is one of a pod or of the machine.
+        // An absolute path is in a pod or on the machine, and not in the repository.
         if word.starts_with('/') || !text.contains(char::is_alphanumeric) {
             return;
         }
+
         if !text.contains(['*', '?']) {
             self.paths.insert(path);
         } else if word.contains(['/', '.']) {
-            self.patterns.entry(path).or_insert_with(|| Pattern::of(&text));
+            self.patterns.entry(path).or_insert_with(|| PathPattern::new(&text));
         }
     }
 
-    fn leads_to(&self, file: &Path) -> bool {
-        let has_runner =
-            recipes::runners_of(file).iter().any(|runner| self.paths.contains(Path::new(runner)));
-        let mut lengths: Vec<usize> =
-            ends_in(&self.paths, file).chain(has_runner.then_some(1)).collect();
-        lengths.extend(
-            self.patterns
-                .values()
-                .filter(|pattern| pattern.matches(file))
-                .map(|pattern| pattern.parts),
-        );
-        if self.is_meant(file, &lengths) {
-            return true;
+    /// Adds the words that follow an import keyword.
+    fn add_modules(&mut self, words: &[&str]) {
+        let modules: Vec<String> = words.iter().map(|word| word.replace('.', "/")).collect();
+        let Some(package) = modules.first() else { return };
+        for module in &modules {
+            self.modules.insert(path_suffix(module));
+            // `from store import keys` may mean `store/keys.py`.
+            self.modules.insert(path_suffix(&format!("{package}/{module}")));
+        }
+    }
+
+    fn may_use(&self, file: &Path) -> bool {
+        self.may_name(file) || self.may_import(file)
+    }
+
+    /// Whether a command names the file by a path or a pattern, or starts its task runner.
+    fn may_name(&self, file: &Path) -> bool {
+        let mut lengths = suffix_lengths(&self.paths, file);
+
+        // `make` counts as the bare name `Makefile`.
+        let runners = recipes::runners_of(file);
+        if runners.iter().any(|runner| self.paths.contains(Path::new(runner))) {
+            lengths.push(1);
+        }
+        for pattern in self.patterns.values() {
+            if pattern.matches(file) {
+                lengths.push(pattern.length);
+            }
         }
 
+        self.is_reachable(file, &lengths)
+    }
+
+    fn may_import(&self, file: &Path) -> bool {
         if !has_extension(file, &MODULE_EXTENSIONS) {
             return false;
         }
-        let is_of_folder = file
-            .file_stem()
-            .is_some_and(|stem| MODULES_OF_FOLDERS.iter().any(|known| stem == *known));
-        let module = if is_of_folder { file.with_file_name("") } else { file.with_extension("") };
-        let lengths: Vec<usize> = ends_in(&self.modules, &module).collect();
-        // A package may be installed from any folder, but `import redis` means no `app/redis.py`.
-        lengths.iter().any(|length| *length > 1) || self.is_meant(&module, &lengths)
+
+        let stem = file.file_stem().unwrap_or_default();
+        let is_entry_point = PACKAGE_ENTRY_POINTS.iter().any(|known| stem == *known);
+        let module = if is_entry_point { file.with_file_name("") } else { file.with_extension("") };
+
+        // A package may be installed from any folder, so a name of several parts is enough. But
+        // `import redis` does not mean `app/redis.py`.
+        let lengths = suffix_lengths(&self.modules, &module);
+        lengths.iter().any(|length| *length > 1) || self.is_reachable(&module, &lengths)
     }
 
-    fn applies(&self, folder: &Path) -> bool {
-        let lengths: Vec<usize> = ends_in(&self.applied, folder).collect();
-        // A variable may hand on a kustomization.
-        let is_in_a_word = ends_in(&self.paths, folder).any(|length| length > 1);
-        self.is_meant(folder, &lengths)
-            || is_in_a_word && folder.join("kustomization.yaml").is_file()
+    /// Whether `kubectl` may apply this folder.
+    fn may_apply(&self, folder: &Path) -> bool {
+        if self.is_reachable(folder, &suffix_lengths(&self.applied, folder)) {
+            return true;
+        }
+
+        // A variable may pass a kustomization on: `O=k8s/job; kubectl apply -k "$O"`.
+        let is_in_a_word = suffix_lengths(&self.paths, folder).iter().any(|length| *length > 1);
+        is_in_a_word && folder.join("kustomization.yaml").is_file()
     }
 
-    /// Whether an end of one of these lengths begins where the commands can be. `pod/$NAME` means
-    /// no file of `src/pod`.
-    fn is_meant(&self, path: &Path, lengths: &[usize]) -> bool {
+    /// Whether a suffix of `path` with one of these `lengths` starts in a folder in which the
+    /// commands may run. So `pod/$NAME` does not match the files of `src/pod`.
+    fn is_reachable(&self, path: &Path, lengths: &[usize]) -> bool {
         lengths
             .iter()
             .filter_map(|length| path.ancestors().nth(*length))
-            .any(|start| self.may_be_in(start))
+            .any(|start| self.may_run_in(start))
     }
 
-    fn may_be_in(&self, folder: &Path) -> bool {
-        let is_above_a_script = self.folders.iter().any(|known| known.starts_with(folder));
-        is_above_a_script || ends_in(&self.paths, folder).next().is_some()
+    /// Whether the folder is at or above a known one, or a word names it, as in `cd ops`.
+    fn may_run_in(&self, folder: &Path) -> bool {
+        let is_at_or_above_known = self.folders.iter().any(|known| known.starts_with(folder));
+        is_at_or_above_known || !suffix_lengths(&self.paths, folder).is_empty()
     }
 }
 
-/// The end of a path with wildcards.
-struct Pattern {
+/// The suffix of a path, with wildcards.
+struct PathPattern {
     glob: Glob,
-    parts: usize,
-    /// Its longest piece without one, which is much faster to look for.
+    /// The number of its components.
+    length: usize,
+    /// Its longest piece without a wildcard, which is much faster to search for than the glob.
     literal: String,
 }
 
-impl Pattern {
-    fn of(text: &str) -> Self {
+impl PathPattern {
+    fn new(text: &str) -> Self {
         let literal = text.split(['*', '?']).max_by_key(|piece| piece.len()).unwrap_or_default();
         Self {
             glob: Glob::shell(text),
-            parts: text.split('/').count(),
+            length: text.split('/').count(),
             literal: literal.to_owned(),
         }
     }
@@ -220,30 +258,45 @@ impl Pattern {
         if !file.to_string_lossy().contains(&self.literal) {
             return false;
         }
-        let end: PathBuf =
-            file.iter().skip(file.iter().count().saturating_sub(self.parts)).collect();
-        self.glob.matches(&end.to_string_lossy())
+
+        let skipped = file.iter().count().saturating_sub(self.length);
+        let suffix: PathBuf = file.iter().skip(skipped).collect();
+        self.glob.matches(&suffix.to_string_lossy())
     }
 }
 
-/// Whether a script may run whose name is not in the text.
-fn runs_a_file(program: &str) -> bool {
-    let name = program.rsplit('/').next().unwrap_or(program);
-    program.contains('*') || INTERPRETERS.iter().chain(&FOLDER_RUNNERS).any(|known| *known == name)
+/// Returns the words after the first of the `keywords`, or none if there is no keyword.
+fn words_after<'w>(words: &'w [&'w str], keywords: &[&str]) -> &'w [&'w str] {
+    match words.iter().position(|word| keywords.contains(word)) {
+        Some(index) => &words[index + 1..],
+        None => &[],
+    }
 }
 
-/// The part behind the last `..`, `.` or variable that stands for folders.
-fn end_of_path(word: &str) -> PathBuf {
+/// Whether this program may run a script whose name is not in the text.
+fn may_run_unnamed_file(program: &str) -> bool {
+    let name = program.rsplit('/').next().unwrap_or(program);
+    program.contains('*') || INTERPRETERS.contains(&name) || FOLDER_RUNNERS.contains(&name)
+}
+
+/// Returns the part of a path after its last `..` or `.`, without leading variables that stand for
+/// folders. A variable is a `*` in `word`.
+fn path_suffix(word: &str) -> PathBuf {
     let mut parts = word.trim_end_matches('/').rsplit('/');
     let name = parts.next();
     let folders: Vec<&str> = parts.take_while(|part| !matches!(*part, "" | "." | "..")).collect();
     folders.into_iter().rev().skip_while(|part| *part == "*").chain(name).collect()
 }
 
-/// The number of names in each end of `path` that is among `ends`.
-fn ends_in<'a>(ends: &'a BTreeSet<PathBuf>, path: &'a Path) -> impl Iterator<Item = usize> {
-    let starts = path.ancestors().skip(1).filter_map(|start| path.strip_prefix(start).ok());
-    starts.zip(1..).filter(|(end, _)| ends.contains(*end)).map(|(_, length)| length)
+/// Returns the number of components of each suffix of `path` that is among `suffixes`.
+fn suffix_lengths(suffixes: &BTreeSet<PathBuf>, path: &Path) -> Vec<usize> {
+    let mut lengths = Vec::new();
+    for (length, start) in path.ancestors().enumerate().skip(1) {
+        if path.strip_prefix(start).is_ok_and(|suffix| suffixes.contains(suffix)) {
+            lengths.push(length);
+        }
+    }
+    lengths
 }
 
 fn has_extension(file: &Path, extensions: &[&str]) -> bool {
@@ -257,9 +310,13 @@ fn is_script(file: &Path) -> bool {
         || has_shebang(file)
 }
 
-/// Only a file without an extension is opened.
+/// Decides by the extension. Only a file without one is opened.
 fn is_shell_script(file: &Path) -> bool {
-    has_extension(file, &SHELL_EXTENSIONS) || file.extension().is_none() && has_shebang(file)
+    if file.extension().is_some() {
+        has_extension(file, &SHELL_EXTENSIONS)
+    } else {
+        has_shebang(file)
+    }
 }
 
 pub(super) fn has_shebang(file: &Path) -> bool {

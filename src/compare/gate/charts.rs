@@ -1,9 +1,12 @@
-//! Renders a chart in the ways that no deployment of the repository does: with its optional Redis,
-//! or with a file of values that nothing names.
+//! Renders a Helm chart in ways that no deployment of the repository does.
+//!
+//! With its default values alone, a change to a chart may go untested. So there are two kinds of
+//! variants: the chart with its optional Redis turned on, and the chart with an edited values file
+//! that no release names.
 
 use super::{diff::Diff, set::Set, side::Side, state::State};
 use crate::{
-    base::root::Under as _,
+    base::root::{Root, Under as _},
     manifest::{
         embedded, has_redis_below,
         inventory::Survey,
@@ -20,45 +23,66 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Values that are tried one by one to turn a Redis on.
-const MOST_SWITCHES: usize = 6;
+/// How many lists of `--set` values are tried to turn a Redis on.
+const MAX_ATTEMPTS: usize = 6;
 
-/// Adds the sets of both kinds. `read` gets the files of values that were used, and loses the files
-/// of a Redis that stays off.
+/// A chart that both versions have, and that is rendered with its default values.
+struct BareChart {
+    /// The name of its candidate in the survey.
+    name: String,
+    folder: PathBuf,
+}
+
+/// A chart with the content of its `values.yaml`.
+struct ChartDefaults {
+    folder: PathBuf,
+    values: Value,
+}
+
+/// A values file that no release names, and the chart that it is probably for.
+struct ValuesFile {
+    /// Relative to the top of the repository.
+    file: PathBuf,
+    chart: PathBuf,
+}
+
+/// Adds both kinds of variants to `sets`.
+///
+/// `read` holds the files that count as tested. It gains the values files that were used, and loses
+/// the files of a Redis that stays off.
 pub(super) async fn add_variants(
     sides: &mut [Side<'_>; 2],
     diff: &Diff,
     sets: &mut Vec<Set>,
-    of_systems: &[Set],
+    system_sets: &[Set],
     read: &mut BTreeSet<PathBuf>,
 ) -> Result<(), Problem> {
-    let charts = sides[1].survey.candidates.iter().filter_map(|(name, candidate)| {
-        Some((name.clone(), candidate.bare_chart(&sides[1].listing)?))
-    });
-    let charts: Vec<(String, PathBuf)> =
-        charts.filter(|(name, _)| sides[0].survey.candidates.contains_key(name)).collect();
-    for (name, chart) in &charts {
-        let files = &sides[1].inputs[name].files;
-        let is_rendered = sides.iter().all(|side| matches!(side.rendered.get(name), Some(Ok(_))));
-        let is_tested = sets
-            .iter()
-            .chain(of_systems)
-            .any(|set| set.rules.is_none() && set.differs() && files.is_subset(&set.sources));
-        if let Some(set) = sets.iter_mut().find(|set| set.name == name.trim_start_matches("./"))
-            && is_rendered
-            && !is_tested
+    let charts = bare_charts(sides);
+    for chart in &charts {
+        let files = &sides[1].inputs[&chart.name].files;
+        let is_tested = sets.iter().chain(system_sets).any(|set| tests_files(set, files));
+        if is_tested || !sides.iter().all(|side| is_rendered(side, chart)) {
+            continue;
+        }
+
+        let set_name = chart.name.trim_start_matches("./");
+        if let Some(set) = sets.iter_mut().find(|set| set.name == set_name)
             && set.sources.iter().any(|file| diff.edits(file))
         {
-            turn_redis_on(sides, name, chart, set, read).await?;
+            turn_redis_on(sides, chart, set, read).await?;
         }
     }
+
     if charts.is_empty() || !sides[1].asked.what.values.is_empty() {
         return Ok(());
     }
-    for (file, chart) in values_files(&sides[1], diff, read)? {
-        let Some((name, _)) = charts.iter().find(|(_, known)| *known == chart) else { continue };
-        let path = relative(&sides[1].version.folder, &sides[1].version.top.join(&file));
-        let Some(mut set) = variant(sides, name, &[], Some(&path)).await? else { continue };
+    for ValuesFile { file, chart: folder } in unnamed_values_files(&sides[1], diff, read)? {
+        let Some(chart) = charts.iter().find(|chart| chart.folder == folder) else { continue };
+        let path = path_from_folder(&sides[1], &file);
+        let Some(mut set) = render_variant(sides, &chart.name, &[], Some(&path)).await? else {
+            continue;
+        };
+
         set.name = path.display().to_string();
         set.sources.insert(file.clone());
         read.insert(file);
@@ -67,221 +91,318 @@ pub(super) async fn add_variants(
     Ok(())
 }
 
-/// The chart with more values; `None` if Helm refuses them.
-async fn variant(
+fn bare_charts([before, after]: &[Side<'_>; 2]) -> Vec<BareChart> {
+    let mut charts = Vec::new();
+    for (name, candidate) in &after.survey.candidates {
+        if let Some(folder) = candidate.bare_chart(&after.listing)
+            && before.survey.candidates.contains_key(name)
+        {
+            charts.push(BareChart { name: name.clone(), folder });
+        }
+    }
+    charts
+}
+
+/// Whether the events will run on a set that is made from all these files.
+fn tests_files(set: &Set, files: &BTreeSet<PathBuf>) -> bool {
+    set.rules.is_none() && set.differs() && files.is_subset(&set.sources)
+}
+
+fn is_rendered(side: &Side<'_>, chart: &BareChart) -> bool {
+    matches!(side.rendered.get(&chart.name), Some(Ok(_)))
+}
+
+/// Renders a chart in both versions with further `--set` values or a further values file. Returns
+/// `None` if Helm refuses them.
+async fn render_variant(
     sides: &mut [Side<'_>; 2],
     name: &str,
-    values: &[String],
-    file: Option<&Path>,
+    switches: &[String],
+    values_file: Option<&Path>,
 ) -> Result<Option<Set>, Problem> {
     let mut set = Set { name: name.trim_start_matches("./").to_owned(), ..Set::default() };
     for index in 0..2 {
-        if let (1, [before, after]) = (index, &mut *sides) {
+        if index == 1 {
+            // The change may reach what the base has just reached.
+            let [before, after] = &mut *sides;
             after.version.trust.admit_as(&before.version.trust);
         }
-        let side = &mut sides[index];
-        if file.is_some_and(|file| !side.version.folder.join(file).exists()) {
+        let side = &sides[index];
+        if values_file.is_some_and(|file| !side.version.folder.join(file).exists()) {
             continue;
         }
-        let mut what = side.version.what(side.asked);
-        what.charts.set.extend_from_slice(values);
-        what.values.extend(file.map(Path::to_owned));
-        let Ok(state) = state_with(side, name, &what).await else { return Ok(None) };
-        let with = |state: State| State {
-            switches: values.to_vec(),
-            values: file.map(Path::to_owned),
-            needs_arguments: true,
-            ..state
-        };
-        set.put(index, state.map(with));
+
+        let mut selection = side.version.what(side.asked);
+        selection.charts.set.extend_from_slice(switches);
+        selection.values.extend(values_file.map(Path::to_owned));
+        let Ok(mut state) = render_state(side, name, &selection).await else { return Ok(None) };
+        if let Some(state) = &mut state {
+            state.switches = switches.to_vec();
+            state.values = values_file.map(Path::to_owned);
+            state.needs_arguments = true;
+        }
+
+        set.put(index, state);
         set.sources.extend(side.inputs[name].files.iter().cloned());
     }
     Ok(Some(set))
 }
 
-async fn state_with(
+async fn render_state(
     side: &Side<'_>,
     name: &str,
-    what: &Selection,
+    selection: &Selection,
 ) -> Result<Option<State>, Problem> {
     let candidate = &side.survey.candidates[name];
-    let options = what.load_options(&side.config);
-    Ok(State::of(
-        side,
-        &side.load(what, name, Some(candidate.load(&options).await.loaded)).await?,
-        Some(candidate),
-    )
-    .await)
+    let loaded = candidate.load(&selection.load_options(&side.config)).await.loaded;
+    let rendered = side.load(selection, name, Some(loaded)).await?;
+    Ok(State::of(side, &rendered, Some(candidate)).await)
 }
 
-/// Replaces the set by one in which values have turned on another Redis.
+/// Replaces the set by one in which `--set` values have turned on another Redis.
 async fn turn_redis_on(
     sides: &mut [Side<'_>; 2],
-    name: &str,
-    chart: &Path,
+    chart: &BareChart,
     set: &mut Set,
     read: &mut BTreeSet<PathBuf>,
 ) -> Result<(), Problem> {
-    let (mut switches, mut is_off) = (Vec::new(), false);
+    let mut attempts = Vec::new();
+    let mut has_disabled_redis = false;
     for side in sides.iter() {
-        let conditions = conditions(side, name, chart);
-        is_off |= !conditions.is_empty();
-        let defaults = yaml(&chart.join("values.yaml").under(side.version.root()));
-        let flipped = |key: &String| {
-            let value = key.split('.').fold(&defaults, |value, part| &value[part]);
-            Some(format!("{key}={}", !value.as_bool().or(value.is_null().then_some(false))?))
-        };
+        let defaults = ChartDefaults::read(chart.folder.clone(), side.version.root());
+        let mut conditions = template_conditions(side, chart);
+        for key in disabled_keys(&defaults, side.version.root()) {
+            conditions.push(vec![key]);
+        }
+
+        has_disabled_redis |= !conditions.is_empty();
         for keys in conditions {
-            let all: Vec<String> = keys.iter().filter_map(flipped).collect();
-            switches.extend(
-                all.iter().map(|one| vec![one.clone()]).chain((all.len() > 1).then(|| all.clone())),
-            );
+            attempts.extend(defaults.attempts_to_flip(&keys));
         }
     }
-    let mut tried = BTreeSet::new();
-    let redis = |set: &Set| {
-        set.states.iter().flatten().flat_map(|state| state.redis.clone()).collect::<BTreeSet<_>>()
-    };
-    let known = redis(set);
-    for values in switches.iter().filter(|values| tried.insert(*values)).take(MOST_SWITCHES) {
-        if let Some(on) =
-            variant(sides, name, values, None).await?.filter(|on| !redis(on).is_subset(&known))
+
+    let known = redis_workloads(set);
+    let mut seen = BTreeSet::new();
+    for switches in attempts.iter().filter(|switches| seen.insert(*switches)).take(MAX_ATTEMPTS) {
+        if let Some(variant) = render_variant(sides, &chart.name, switches, None).await?
+            && !redis_workloads(&variant).is_subset(&known)
         {
-            *set = Set { gaps: set.gaps.clone(), ..on };
+            *set = Set { gaps: set.gaps.clone(), ..variant };
         }
         if set.differs() {
             break;
         }
     }
-    if is_off && redis(set).is_empty() {
+
+    if has_disabled_redis && redis_workloads(set).is_empty() {
         read.retain(|file| !set.sources.contains(file));
     }
     Ok(())
 }
 
-/// For each template or subchart with a Redis that rendered nothing, the keys of the values in its
-/// condition.
-fn conditions(side: &Side<'_>, name: &str, chart: &Path) -> Vec<Vec<String>> {
-    let root = side.version.root();
-    let objects =
-        side.rendered.get(name).into_iter().flatten().flat_map(|rendered| &rendered.set.objects);
-    let rendered: BTreeSet<&Path> = objects.map(|object| object.place.file.as_path()).collect();
-    let files = side.inputs[name]
-        .files
-        .iter()
-        .map(|file| relative(&side.version.folder, &side.version.top.join(file)));
-    let silent = files.filter(|file| {
-        file.starts_with(chart.join("templates"))
-            && is_manifest_name(file)
-            && !rendered.contains(&**file)
-    });
-    let templates = silent
-        .filter(|file| has_redis_below(file, root))
-        .filter_map(|file| fs::read_to_string(file.under(root)).ok());
-    let about = yaml(&chart.join("Chart.yaml").under(root));
-    let defaults = yaml(&chart.join("values.yaml").under(root));
-    let subcharts = list(&about, "/dependencies").iter().filter(|dependency| {
-        mentions_redis(&dependency.to_string())
-            || has_redis_below(&chart.join("charts").join(text(dependency, "/name")), root)
-    });
-    let of_subcharts = subcharts.flat_map(|dependency| {
-        let tags = list(dependency, "/tags").iter().map(|tag| format!("tags.{}", text(tag, "")));
-        text(dependency, "/condition").split(',').map(|key| key.trim().to_owned()).chain(tags)
-    });
-    let by_convention = defaults
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(|(key, _)| mentions_redis(key))
-        .map(|(key, _)| format!("{key}.enabled"));
-    let mut all: Vec<_> = templates
-        .filter(|text| text.contains("containers:"))
-        .map(|text| first_condition(&text))
-        .collect();
-    // A helper may hide the condition, or it may stand within a template that has other objects.
-    let by_convention = by_convention.filter(|_| has_redis_below(&chart.join("templates"), root));
-    let is_false =
-        |key: &String| *key.split('.').fold(&defaults, |value, part| &value[part]) == false;
-    all.extend(of_subcharts.chain(by_convention).filter(is_false).map(|key| vec![key]));
-    all
+/// Returns the workloads that run Redis in either version.
+fn redis_workloads(set: &Set) -> BTreeSet<String> {
+    set.states.iter().flatten().flat_map(|state| state.redis.clone()).collect()
 }
 
-/// The keys of the values in the conditions before a template's first object.
+/// For each template with a Redis that rendered nothing, returns the keys of the values in its
+/// condition.
+fn template_conditions(side: &Side<'_>, chart: &BareChart) -> Vec<Vec<String>> {
+    let mut rendered_files: BTreeSet<&Path> = BTreeSet::new();
+    if let Some(Ok(rendered)) = side.rendered.get(&chart.name) {
+        let objects = &rendered.set.objects;
+        rendered_files.extend(objects.iter().map(|object| object.place.file.as_path()));
+    }
+
+    let root = side.version.root();
+    let templates = chart.folder.join("templates");
+    let mut conditions = Vec::new();
+    for input in &side.inputs[&chart.name].files {
+        let file = path_from_folder(side, input);
+        let is_template = file.starts_with(&templates) && is_manifest_name(&file);
+        if !is_template || rendered_files.contains(file.as_path()) {
+            continue;
+        }
+
+        if has_redis_below(&file, root)
+            && let Ok(template) = fs::read_to_string(file.under(root))
+            && template.contains("containers:")
+        {
+            conditions.push(first_condition(&template));
+        }
+    }
+    conditions
+}
+
+/// Returns the keys of the values in the conditions before a template's first object.
 fn first_condition(template: &str) -> Vec<String> {
-    let lines = template
+    let is_of_key = |letter: &char| letter.is_alphanumeric() || "._".contains(*letter);
+    template
         .lines()
         .take_while(|line| !line.starts_with("kind:"))
-        .filter(|line| line.contains("if "));
-    let key = |rest: &str| {
-        rest.chars()
-            .take_while(|letter| letter.is_alphanumeric() || "._".contains(*letter))
-            .collect()
-    };
-    lines.flat_map(|line| line.split(".Values.").skip(1)).map(key).collect()
+        .filter(|line| line.contains("if "))
+        .flat_map(|line| line.split(".Values.").skip(1))
+        .map(|rest| rest.chars().take_while(is_of_key).collect())
+        .collect()
 }
 
-/// The edited files that no release or template uses and that have the keys of a chart, each with
-/// that chart.
-fn values_files(
+/// Returns the keys that are `false` by default and may turn a Redis on: the conditions and tags of
+/// subcharts, and keys such as `redis.enabled`.
+fn disabled_keys(defaults: &ChartDefaults, root: &Root) -> Vec<String> {
+    let mut keys = subchart_keys(&defaults.folder, root);
+
+    // A helper may hide the condition, or it may stand within a template that has other objects.
+    if let Some(values) = defaults.values.as_object() {
+        for key in values.keys() {
+            if mentions_redis(key) && has_redis_below(&defaults.folder.join("templates"), root) {
+                keys.push(format!("{key}.enabled"));
+            }
+        }
+    }
+
+    keys.retain(|key| defaults.value_at(key).as_bool() == Some(false));
+    keys
+}
+
+/// Returns the keys of the conditions and tags of each subchart with a Redis.
+fn subchart_keys(chart: &Path, root: &Root) -> Vec<String> {
+    let metadata = read_yaml(&chart.join("Chart.yaml").under(root));
+    let mut keys = Vec::new();
+    for dependency in list(&metadata, "/dependencies") {
+        let folder = chart.join("charts").join(text(dependency, "/name"));
+        if mentions_redis(&dependency.to_string()) || has_redis_below(&folder, root) {
+            let conditions = text(dependency, "/condition").split(',');
+            keys.extend(conditions.map(|key| key.trim().to_owned()));
+            let tags = list(dependency, "/tags").iter();
+            keys.extend(tags.map(|tag| format!("tags.{}", text(tag, ""))));
+        }
+    }
+    keys
+}
+
+/// Returns the edited files that no release or template uses, and that have the keys of a chart.
+fn unnamed_values_files(
     side: &Side<'_>,
     diff: &Diff,
     read: &BTreeSet<PathBuf>,
-) -> Result<Vec<(PathBuf, PathBuf)>, Problem> {
-    let used = side.releases().flat_map(|(_, releases)| releases.used.iter().cloned());
-    let used =
-        used.chain(side.survey.candidates.values().map(|candidate| candidate.path().to_owned()));
-    let used: BTreeSet<PathBuf> =
-        used.filter_map(|path| side.version.in_repository(&path)).collect();
-    let files = diff.edited.iter().filter(|file| is_manifest_name(file) && !used.contains(*file));
-    let files = files.map(|file| (file, yaml(&side.version.top.join(file))));
-    let files: Vec<_> =
-        files.filter(|(_, values)| values.is_object() && values["apiVersion"].is_null()).collect();
-    let charts = if files.is_empty() {
-        Vec::new()
-    } else {
-        Survey::charts(side.version.root()).map_err(anyhow::Error::from)?
-    };
-    let charts: Vec<_> = charts
-        .into_iter()
-        .map(|chart| (yaml(&chart.join("values.yaml").under(side.version.root())), chart))
-        .collect();
-    let chart_of = |file: &PathBuf, values: &Value| {
-        let path = relative(&side.version.folder, &side.version.top.join(file));
-        let has_keys_of = |defaults: &Value| {
-            values.as_object().is_some_and(|own| {
-                own.keys().filter(|key| defaults.get(key).is_some()).count() * 2 > own.len()
-            })
-        };
-        if let Some((defaults, chart)) = charts.iter().rfind(|(_, chart)| path.starts_with(chart)) {
-            return (path != chart.join("values.yaml") && has_keys_of(defaults))
-                .then(|| chart.clone());
+) -> Result<Vec<ValuesFile>, Problem> {
+    let used = files_in_use(side);
+    let mut candidates = Vec::new();
+    for file in diff.edited.iter().filter(|file| is_manifest_name(file) && !used.contains(*file)) {
+        let values = read_yaml(&side.version.top.join(file));
+        if values.is_object() && values["apiVersion"].is_null() {
+            candidates.push((file, values));
         }
-        let most = charts
-            .iter()
-            .map(|(defaults, _)| shared_keys(values, defaults))
-            .max()
-            .filter(|_| !read.contains(file))?;
-        let mut best = charts
-            .iter()
-            .filter(|(defaults, _)| shared_keys(values, defaults) == most && has_keys_of(defaults));
-        best.next().filter(|_| best.next().is_none()).map(|(_, chart)| chart.clone())
-    };
-    Ok(files
+    }
+    if candidates.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let root = side.version.root();
+    let folders = Survey::charts(root).map_err(anyhow::Error::from)?;
+    let charts: Vec<ChartDefaults> =
+        folders.into_iter().map(|folder| ChartDefaults::read(folder, root)).collect();
+
+    let mut values_files = Vec::new();
+    for (file, values) in candidates {
+        let path = path_from_folder(side, file);
+        let enclosing = charts.iter().rfind(|chart| path.starts_with(&chart.folder));
+        let chart = match enclosing {
+            Some(chart) if path == chart.folder.join("values.yaml") => None,
+            Some(chart) if chart.has_most_keys_of(&values) => Some(chart),
+            None if !read.contains(file) => best_matching_chart(&charts, &values),
+            _ => None,
+        };
+        if let Some(chart) = chart {
+            values_files.push(ValuesFile { file: file.clone(), chart: chart.folder.clone() });
+        }
+    }
+    Ok(values_files)
+}
+
+/// Returns the charts and values files of the releases, and the paths of the deployments, relative
+/// to the top of the repository.
+fn files_in_use(side: &Side<'_>) -> BTreeSet<PathBuf> {
+    let of_releases = side.releases().flat_map(|(_, releases)| releases.used.iter().cloned());
+    let of_candidates =
+        side.survey.candidates.values().map(|candidate| candidate.path().to_owned());
+    of_releases.chain(of_candidates).filter_map(|path| side.version.in_repository(&path)).collect()
+}
+
+/// Returns the chart that shares the most keys with `values`, or `None` if no chart fits or several
+/// fit equally well.
+fn best_matching_chart<'c>(
+    charts: &'c [ChartDefaults],
+    values: &Value,
+) -> Option<&'c ChartDefaults> {
+    let most = charts.iter().map(|chart| count_shared_keys(values, &chart.values)).max()?;
+    let mut best = charts
         .iter()
-        .filter_map(|(file, values)| Some(((*file).clone(), chart_of(file, values)?)))
-        .collect())
+        .filter(|chart| count_shared_keys(values, &chart.values) == most)
+        .filter(|chart| chart.has_most_keys_of(values));
+
+    let first = best.next()?;
+    if best.next().is_some() { None } else { Some(first) }
 }
 
-fn shared_keys(one: &Value, other: &Value) -> usize {
-    one.as_object()
-        .into_iter()
-        .flatten()
-        .filter_map(|(key, value)| Some(1 + shared_keys(value, other.get(key)?)))
-        .sum()
+/// Counts the keys that both values have, at any depth.
+fn count_shared_keys(left: &Value, right: &Value) -> usize {
+    let Some(fields) = left.as_object() else { return 0 };
+    let mut count = 0;
+    for (key, left_value) in fields {
+        if let Some(right_value) = right.get(key) {
+            count += 1 + count_shared_keys(left_value, right_value);
+        }
+    }
+    count
 }
 
-/// `Null` for a file that is missing or no YAML.
-fn yaml(file: &Path) -> Value {
+impl ChartDefaults {
+    fn read(folder: PathBuf, root: &Root) -> Self {
+        let values = read_yaml(&folder.join("values.yaml").under(root));
+        Self { folder, values }
+    }
+
+    /// Returns the value of a key such as `redis.enabled`, or `Null` if there is none.
+    fn value_at(&self, key: &str) -> &Value {
+        key.split('.').fold(&self.values, |value, part| &value[part])
+    }
+
+    /// Returns lists of `--set` values that invert these keys: each key alone, then all together.
+    fn attempts_to_flip(&self, keys: &[String]) -> Vec<Vec<String>> {
+        let mut switches = Vec::new();
+        for key in keys {
+            let is_on = match self.value_at(key) {
+                Value::Bool(is_on) => *is_on,
+                Value::Null => false,
+                _ => continue,
+            };
+            switches.push(format!("{key}={}", !is_on));
+        }
+
+        let mut attempts: Vec<Vec<String>> =
+            switches.iter().map(|switch| vec![switch.clone()]).collect();
+        if switches.len() > 1 {
+            attempts.push(switches);
+        }
+        attempts
+    }
+
+    /// Whether the chart has more than half of the top-level keys of `values`.
+    fn has_most_keys_of(&self, values: &Value) -> bool {
+        let Some(fields) = values.as_object() else { return false };
+        let shared = fields.keys().filter(|key| self.values.get(key).is_some()).count();
+        shared * 2 > fields.len()
+    }
+}
+
+/// Turns a path from the top of the repository into one from the version's current folder.
+fn path_from_folder(side: &Side<'_>, file: &Path) -> PathBuf {
+    relative(&side.version.folder, &side.version.top.join(file))
+}
+
+/// Returns `Null` for a file that is missing or is not YAML.
+fn read_yaml(file: &Path) -> Value {
     fs::read_to_string(file).ok().and_then(|text| embedded(&text)).unwrap_or_default()
 }
 

@@ -1,4 +1,8 @@
-//! Chooses the config file of a comparison, makes that of the base usable, and names the others.
+//! Chooses and reads the config file of a comparison.
+//!
+//! A change may add, move or repair the config file, so the base's version can be missing or
+//! broken. It is then rewritten in the temporary copy of the base. The repository's other config
+//! files are reported if the change touches their systems.
 
 use super::{
     diff::{objects_in, reads},
@@ -20,60 +24,99 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The config files of the repository that are not used, from its top.
+/// The keys of a built-in system that are copied from the change's config file to the base's.
+const BUILT_IN_SYSTEM_KEYS: [&str; 8] = [
+    "manifests",
+    "with",
+    "values",
+    "release",
+    "release-name",
+    "release-namespace",
+    "variants",
+    "start",
+];
+/// The characters that can stand around a name in YAML.
+const SEPARATORS: [char; 7] = [' ', ',', '[', ']', '}', '"', '\''];
+
+/// The config files of the repository that the comparison does not use.
 pub(super) struct Unused {
+    /// Relative to the top of the repository.
     files: BTreeSet<PathBuf>,
-    /// The user has named nothing, and so expects that all is tested.
-    is_whole: bool,
+    /// The user has named nothing, and so expects that the whole repository is tested.
+    is_whole_repository: bool,
 }
 
-/// Without a config file at the top, takes one that is about the whole change. That of the base
-/// comes first.
+/// Chooses a config file if the user has named nothing and the top of the repository has none.
+/// Returns the config files that remain unused.
 pub(super) fn choose(
-    asked: &mut Request<'_>,
+    request: &mut Request<'_>,
     versions: &[Version; 2],
     tracked: &[PathBuf],
     changed: &[PathBuf],
     changes: &mut Changes,
 ) -> Unused {
-    let all = tracked.iter().chain(changed).filter(|file| file.ends_with(FILE));
-    let mut files: BTreeSet<PathBuf> = all.cloned().collect();
-    let is_whole = asked.config.is_none() && asked.what.names_given().is_empty();
-    if is_whole && !files.contains(Path::new(FILE)) {
-        let fitting = files.iter().filter(|file| {
-            versions[1].top.join(file).is_file() && is_about(versions, file, changed)
-        });
-        asked.config = fitting
-            .max_by_key(|file| (versions[0].top.join(file).is_file(), file.iter().count()))
-            .cloned();
-        changes.remarks.extend(
-            asked.config.iter().map(|file| format!("the config file is {}", file.display())),
-        );
+    let mut files: BTreeSet<PathBuf> =
+        tracked.iter().chain(changed).filter(|file| file.ends_with(FILE)).cloned().collect();
+
+    let is_whole_repository = request.config.is_none() && request.what.names_given().is_empty();
+    if is_whole_repository && !files.contains(Path::new(FILE)) {
+        request.config = best_config_file(&files, versions, changed);
+        if let Some(file) = &request.config {
+            changes.remarks.push(format!("the config file is {}", file.display()));
+        }
     }
-    let used = versions[1].in_repository(asked.config_file());
-    files.retain(|file| Some(file) != used.as_ref());
-    Unused { files, is_whole }
+
+    if let Some(used) = versions[1].in_repository(request.config_file()) {
+        files.remove(&used);
+    }
+    Unused { files, is_whole_repository }
 }
 
-/// Whether the change is in the folder or the systems of a config file. Its `uses` and `accept` are
-/// not meant for other manifests.
-fn is_about(versions: &[Version; 2], config: &Path, changed: &[PathBuf]) -> bool {
-    let mut paths = files_of_systems(&versions[1], config);
-    paths.extend((!is_example(Path::new(""), config)).then(|| config.with_file_name("")));
-    let (inside, outside): (Vec<&PathBuf>, Vec<&PathBuf>) =
-        changed.iter().partition(|file| paths.iter().any(|path| file.starts_with(path)));
-    !inside.is_empty()
-        && !outside.iter().any(|file| versions.iter().any(|version| is_manifest(version, file)))
+/// Returns a config file that covers the whole change. Prefers one that the base has too, and then
+/// the deepest.
+fn best_config_file(
+    files: &BTreeSet<PathBuf>,
+    versions: &[Version; 2],
+    changed: &[PathBuf],
+) -> Option<PathBuf> {
+    let [base, change] = versions;
+    files
+        .iter()
+        .filter(|file| change.top.join(file).is_file() && covers_change(versions, file, changed))
+        .max_by_key(|file| (base.top.join(file).is_file(), file.iter().count()))
+        .cloned()
 }
 
-fn is_manifest(version: &Version, file: &Path) -> bool {
-    is_manifest_name(file)
-        && (!objects_in(version, file).is_empty()
-            || !Concern::of(&version.top, file).parts.is_empty())
+/// Whether the change touches the folder or the systems of a config file, and no manifests outside
+/// them. The file's `uses` and `accept` are not meant for other manifests.
+fn covers_change(versions: &[Version; 2], config_file: &Path, changed: &[PathBuf]) -> bool {
+    let mut covered = files_of_systems(&versions[1], config_file);
+    if !is_example_path(config_file) {
+        covered.push(config_file.with_file_name(""));
+    }
+
+    let is_covered = |file: &&PathBuf| covered.iter().any(|path| file.starts_with(path));
+    let (inside, outside): (Vec<&PathBuf>, Vec<&PathBuf>) = changed.iter().partition(is_covered);
+    !inside.is_empty() && !outside.iter().any(|file| is_manifest(versions, file))
+}
+
+/// Whether the file is a manifest in either version.
+fn is_manifest(versions: &[Version; 2], file: &Path) -> bool {
+    if !is_manifest_name(file) {
+        return false;
+    }
+    versions.iter().any(|version| {
+        !objects_in(version, file).is_empty() || !Concern::of(&version.top, file).parts.is_empty()
+    })
+}
+
+/// `path` is relative to the top of the repository.
+fn is_example_path(path: &Path) -> bool {
+    is_example(Path::new(""), path)
 }
 
 impl Unused {
-    /// Names those with a system that the change touches.
+    /// Reports each unused config file that has a system which the change touches.
     pub(super) fn report(
         &self,
         versions: &[Version; 2],
@@ -83,20 +126,19 @@ impl Unused {
     ) {
         let touched: BTreeSet<PathBuf> =
             sets.iter().flat_map(|set| &set.sources).chain(changed).cloned().collect();
+
         for file in &self.files {
-            if !versions
-                .iter()
-                .flat_map(|version| files_of_systems(version, file))
-                .any(|path| reads(&touched, &path))
-            {
+            let mut paths = versions.iter().flat_map(|version| files_of_systems(version, file));
+            if !paths.any(|path| reads(&touched, &path)) {
                 continue;
             }
+
             let name = relative(&versions[1].folder, &versions[1].top.join(file));
             let text = format!(
                 "the guarantees of {0} were not tested; run gate with --config {0}",
                 name.display()
             );
-            if self.is_whole {
+            if self.is_whole_repository {
                 changes.undecided.push(text);
             } else {
                 changes.remarks.push(text);
@@ -105,151 +147,240 @@ impl Unused {
     }
 }
 
-/// The config file and the paths of its systems; nothing if it has only examples, or cannot be read
-/// in this version.
-fn files_of_systems(version: &Version, file: &Path) -> Vec<PathBuf> {
-    let Ok(Config { systems, .. }) = Config::read(&version.top.join(file)) else {
+/// Returns the paths of a config file's systems, and the file itself. Returns nothing if it has
+/// only examples, or cannot be read in this version.
+fn files_of_systems(version: &Version, config_file: &Path) -> Vec<PathBuf> {
+    let Ok(Config { systems, .. }) = Config::read(&version.top.join(config_file)) else {
         return Vec::new();
     };
-    let paths = systems
+
+    let has_only_examples = systems
+        .sources
+        .values()
+        .filter_map(|source| version.in_repository(source.manifests.last()?))
+        .all(|manifests| is_example_path(&manifests) && is_example_path(config_file));
+    if has_only_examples {
+        return Vec::new();
+    }
+
+    let mut paths: Vec<PathBuf> = systems
         .sources
         .keys()
         .flat_map(|name| systems.files(name))
-        .filter_map(|path| version.in_repository(path));
-    let mut manifests = systems
-        .sources
-        .values()
-        .filter_map(|source| version.in_repository(source.manifests.last()?));
-    if manifests.all(|path| is_example(Path::new(""), &path) && is_example(Path::new(""), file)) {
-        return Vec::new();
-    }
-    paths.chain([file.to_owned()]).collect()
+        .filter_map(|path| version.in_repository(path))
+        .collect();
+    paths.push(config_file.to_owned());
+    paths
 }
 
-/// The config of both versions. If only that of the base has an error, its copy keeps the keys that
-/// work.
+/// Reads the config of both versions. If only the base's file has an error, its copy keeps the keys
+/// that work.
 ///
 /// # Errors
 /// The config file of the change cannot be used.
 pub(super) fn read(
-    asked: &Request<'_>,
-    [base, change]: &[Version; 2],
+    request: &Request<'_>,
+    versions: &[Version; 2],
     unused: &Unused,
     changes: &mut Changes,
 ) -> Result<[Config; 2], Problem> {
-    let new = asked.config(change.root())?;
-    let problem = match asked.config(base.root()) {
+    let [base, change] = versions;
+    let new = request.config(change.root())?;
+    let problem = match request.config(base.root()) {
         Ok(old) => return Ok([old, new]),
         Err(problem) => problem,
     };
-    let Some(file) = base.in_repository(asked.config_file()).map(|file| base.top.join(file)) else {
+
+    let Some(in_repository) = base.in_repository(request.config_file()) else {
         return Err(problem);
     };
-    if !file.exists() {
-        write(&file, &json!({}))?;
-        let mut old = asked.config(base.root())?;
-        // A new or moved config file must not get around the guarantees and the key `start` of
-        // another.
-        for other in unused.files.iter().filter(|other| !files_of_systems(base, other).is_empty()) {
-            if !change.top.join(other).exists() {
-                changes.undecided.push(format!(
-                    "{} is gone, and its guarantees were not compared",
-                    other.display()
-                ));
-            }
-            if Config::read(&base.top.join(other))
-                .is_ok_and(|config| !config.systems.start.is_empty())
-            {
-                old.systems.start =
-                    new.systems.sources.keys().map(|system| (system.clone(), Vec::new())).collect();
-            }
-        }
+    let base_file = base.top.join(in_repository);
+    if base_file.exists() {
+        let old = repair_base_config(request, base, &base_file, &new, changes)?;
         return Ok([old, new]);
     }
-    let text = fs::read_to_string(&file).context("the config file of the base cannot be read")?;
-    let mut usable = Map::new();
-    for (key, value) in embedded(&text).as_ref().and_then(Value::as_object).into_iter().flatten() {
-        write(&file, &json!({ key: value }))?;
-        if asked.config(base.root()).is_ok() {
-            usable.insert(key.clone(), value.clone());
-        }
-    }
-    // An entry that the base already has must not count as written for this change.
-    let accepted = new
-        .accept
-        .iter()
-        .filter(|entry| entry.reason.split_whitespace().all(|word| text.contains(word)));
-    let as_json = |entry: &Acceptance| json!({ "finding": entry.finding, "reason": entry.reason, "path": entry.path });
-    usable.entry("accept").or_insert_with(|| accepted.map(as_json).collect());
-    write(&file, &usable.into())?;
-    changes.leave_out(format!(
-        "{} has an error before the change, so only its valid keys were compared",
-        asked.config_file().display()
-    ));
-    let mut old = asked.config(base.root())?;
-    keep_start(&text, &mut old, &new);
-    if old.systems.own.is_empty() {
-        let dropped = dropped_features(&text, &file, &new);
-        changes.undecided.extend(dropped.iter().map(|path| {
-            format!("no system has the features {path} any more; keep them in the repair")
-        }));
-    }
+
+    write_config(&base_file, &json!({}))?;
+    let mut old = request.config(base.root())?;
+    respect_other_configs(versions, unused, &mut old, &new, changes);
     Ok([old, new])
 }
 
-/// Declares for the base each built-in system that the change declares, if the same entry can be
-/// used there. Its guarantees are the same in both versions, so only those that the change breaks
-/// must block it.
+/// Keeps a new or moved config file from getting around the guarantees and the key `start` of the
+/// base's other config files.
+fn respect_other_configs(
+    [base, change]: &[Version; 2],
+    unused: &Unused,
+    old: &mut Config,
+    new: &Config,
+    changes: &mut Changes,
+) {
+    for other in unused.files.iter().filter(|other| !files_of_systems(base, other).is_empty()) {
+        if !change.top.join(other).exists() {
+            changes
+                .undecided
+                .push(format!("{} is gone, and its guarantees were not compared", other.display()));
+        }
+
+        let other_config = Config::read(&base.top.join(other));
+        if other_config.is_ok_and(|config| !config.systems.start.is_empty()) {
+            old.systems.start =
+                new.systems.sources.keys().map(|system| (system.clone(), Vec::new())).collect();
+        }
+    }
+}
+
+/// Rewrites the base's broken config `file` with only its valid keys, and reads it again.
+fn repair_base_config(
+    request: &Request<'_>,
+    base: &Version,
+    file: &Path,
+    new: &Config,
+    changes: &mut Changes,
+) -> Result<Config, Problem> {
+    let broken_text =
+        fs::read_to_string(file).context("the config file of the base cannot be read")?;
+
+    // A key is valid if a config file with only that key can be read.
+    let mut valid = Map::new();
+    if let Some(Value::Object(entries)) = embedded(&broken_text) {
+        for (key, value) in &entries {
+            write_config(file, &json!({ key: value }))?;
+            if request.config(base.root()).is_ok() {
+                valid.insert(key.clone(), value.clone());
+            }
+        }
+    }
+    // An entry that the base already has must not count as written for this change.
+    valid.entry("accept").or_insert_with(|| acceptances_in(&broken_text, new));
+    write_config(file, &valid.into())?;
+    changes.leave_out(format!(
+        "{} has an error before the change, so only its valid keys were compared",
+        request.config_file().display()
+    ));
+
+    let mut old = request.config(base.root())?;
+    keep_start_limits(&broken_text, &mut old, new);
+    if old.systems.own.is_empty() {
+        for path in dropped_features(&broken_text, file, new) {
+            changes.undecided.push(format!(
+                "no system has the features {path} any more; keep them in the repair"
+            ));
+        }
+    }
+    Ok(old)
+}
+
+/// Returns, as JSON, the `accept` entries of `new` whose reason the broken file has too.
+fn acceptances_in(broken_text: &str, new: &Config) -> Value {
+    let mut entries = Vec::new();
+    for Acceptance { finding, reason, path } in &new.accept {
+        if reason.split_whitespace().all(|word| broken_text.contains(word)) {
+            entries.push(json!({ "finding": finding, "reason": reason, "path": path }));
+        }
+    }
+    Value::Array(entries)
+}
+
+/// If the base's broken config file has the key `start`, lets the change start only the workloads
+/// that this file names.
+fn keep_start_limits(broken_text: &str, old: &mut Config, new: &Config) {
+    if !old.systems.sources.is_empty() || !broken_text.contains("start:") {
+        return;
+    }
+
+    let words: BTreeSet<&str> = words_of(broken_text).collect();
+    for system in new.systems.sources.keys() {
+        let mut workloads = new.systems.start.get(system).cloned().unwrap_or_default();
+        workloads.retain(|workload| words.contains(workload.as_str()));
+        old.systems.start.insert(system.clone(), workloads);
+    }
+}
+
+/// Returns the paths of the features that the base's broken config `file` names, even under a
+/// misspelt key, and that no system has after the change.
+fn dropped_features<'t>(broken_text: &'t str, file: &Path, new: &Config) -> Vec<&'t str> {
+    let words: Vec<&str> = words_of(broken_text).filter(|word| !["", ":"].contains(word)).collect();
+    let folder = file.with_file_name("");
+
+    let mut dropped = Vec::new();
+    for pair in words.windows(2) {
+        let key = pair[0].trim_matches(['{', ':']);
+        let path = pair[1];
+        let is_features_key = strsim::osa_distance(key, "features") <= 1;
+        if is_features_key && folder.join(path).exists() && !has_features(new, path) {
+            dropped.push(path);
+        }
+    }
+    dropped
+}
+
+/// Whether a system of `config` has its features at a path that ends like `path`.
+fn has_features(config: &Config, path: &str) -> bool {
+    let suffix = path.rsplit("./").next().unwrap_or(path).trim_end_matches('.');
+    config.systems.own.values().any(|system| system.features.ends_with(suffix))
+}
+
+/// Splits YAML that may not parse into words, without its comments.
+fn words_of(yaml: &str) -> impl Iterator<Item = &str> {
+    yaml.lines().filter_map(|line| line.split('#').next()).flat_map(|line| line.split(SEPARATORS))
+}
+
+/// Declares for the base each built-in system that only the change declares, if the same entry can
+/// be used there.
+///
+/// The guarantees of such a system are the same in both versions, so only those that the change
+/// breaks must block it.
 pub(super) fn backdate_built_ins(
-    asked: &Request<'_>,
-    versions: &[Version; 2],
+    request: &Request<'_>,
+    [base, change]: &[Version; 2],
     [old, new]: &mut [Config; 2],
 ) -> Result<(), Problem> {
-    let base = &versions[0];
-    let added =
-        new.systems.built_in_names().filter(|name| !old.systems.sources.contains_key(*name));
-    let added: Vec<&String> = added.filter(|name| chooses_only_files_of(base, name, new)).collect();
+    let added: Vec<&String> = new
+        .systems
+        .built_in_names()
+        .filter(|name| !old.systems.sources.contains_key(*name))
+        .filter(|name| uses_only_files_of(base, name, new))
+        .collect();
     if added.is_empty() {
         return Ok(());
     }
 
-    let files = versions.each_ref().map(|version| version.folder.join(asked.config_file()));
-    let [mut of_base, of_change] = files.each_ref().map(|file| keys_in(file));
+    let base_file = base.folder.join(request.config_file());
+    let mut base_keys = keys_in(&base_file);
+    let change_keys = keys_in(&change.folder.join(request.config_file()));
     for name in added {
-        for key in [
-            "manifests",
-            "with",
-            "values",
-            "release",
-            "release-name",
-            "release-namespace",
-            "variants",
-            "start",
-        ] {
-            if let Some(value) = of_change["systems"][name].get(key) {
-                of_base["systems"][name][key] = value.clone();
+        for key in BUILT_IN_SYSTEM_KEYS {
+            if let Some(value) = change_keys["systems"][name].get(key) {
+                base_keys["systems"][name][key] = value.clone();
             }
         }
         if !old.systems.start.is_empty() {
-            of_base["systems"][name]["start"] = json!([]);
+            base_keys["systems"][name]["start"] = json!([]);
         }
     }
-    write(&files[0], &of_base)?;
-    *old = asked.config(base.root())?;
+
+    write_config(&base_file, &base_keys)?;
+    *old = request.config(base.root())?;
     Ok(())
 }
 
-/// The base is trusted, so the change must not give it values or another chart.
-fn chooses_only_files_of(base: &Version, system: &str, config: &Config) -> bool {
-    let is_in_base =
-        |path: &&PathBuf| base.in_repository(path).is_some() && base.folder.join(path).exists();
-    let mut sources =
-        config.systems.variants[system].values().chain([&config.systems.sources[system]]);
-    sources.all(|source| source.set.is_empty() && source.version.is_none())
-        && config.systems.files(system).iter().all(is_in_base)
+/// Whether the entry of a system names only files that the base has. The base is trusted, so the
+/// change must not give it values or another chart.
+fn uses_only_files_of(base: &Version, system: &str, config: &Config) -> bool {
+    let systems = &config.systems;
+    let mut sources = systems.variants[system].values().chain([&systems.sources[system]]);
+    if sources.any(|source| !source.set.is_empty() || source.version.is_some()) {
+        return false;
+    }
+
+    systems
+        .files(system)
+        .into_iter()
+        .all(|path| base.in_repository(path).is_some() && base.folder.join(path).exists())
 }
 
-/// The keys of a config file; none if this version has no such file.
+/// Reads a config file as JSON. Returns an empty object if it is missing or holds no YAML mapping.
 pub(super) fn keys_in(file: &Path) -> Value {
     fs::read_to_string(file)
         .ok()
@@ -258,50 +389,8 @@ pub(super) fn keys_in(file: &Path) -> Value {
         .unwrap_or(json!({}))
 }
 
-/// Lets a change start only the workloads that the `text` of the base's broken config file names,
-/// if that limits them.
-fn keep_start(text: &str, old: &mut Config, new: &Config) {
-    if !old.systems.sources.is_empty() || !text.contains("start:") {
-        return;
-    }
-    let words: BTreeSet<&str> = words_of(text).collect();
-    for system in new.systems.sources.keys() {
-        let named = new
-            .systems
-            .start
-            .get(system)
-            .into_iter()
-            .flatten()
-            .filter(|workload| words.contains(workload.as_str()));
-        old.systems.start.insert(system.clone(), named.cloned().collect());
-    }
-}
-
-/// The features that the `text` of the base's broken config file names, even by a misspelt key, and
-/// that no system has after the change.
-fn dropped_features<'t>(text: &'t str, file: &Path, new: &Config) -> Vec<&'t str> {
-    let words: Vec<&str> = words_of(text).filter(|word| !["", ":"].contains(word)).collect();
-    let is_key = |word: &str| strsim::osa_distance(word.trim_matches(['{', ':']), "features") <= 1;
-    let is_kept = |path: &str| {
-        new.systems.own.values().any(|system| {
-            system
-                .features
-                .ends_with(path.rsplit("./").next().unwrap_or(path).trim_end_matches('.'))
-        })
-    };
-    let paths = words.windows(2).filter(|pair| is_key(pair[0])).map(|pair| pair[1]);
-    paths.filter(|path| file.with_file_name("").join(path).exists() && !is_kept(path)).collect()
-}
-
-fn words_of(yaml: &str) -> impl Iterator<Item = &str> {
-    yaml.lines().filter_map(|line| line.split('#').next()).flat_map(|line| line.split(SEPARATORS))
-}
-
-/// What stands around a name in YAML.
-const SEPARATORS: [char; 7] = [' ', ',', '[', ']', '}', '"', '\''];
-
-fn write(file: &Path, config: &Value) -> anyhow::Result<()> {
-    let written = fs::create_dir_all(file.with_file_name(""))
-        .and_then(|()| fs::write(file, config.to_string()));
-    written.context("the config file cannot be copied")
+fn write_config(file: &Path, config: &Value) -> anyhow::Result<()> {
+    fs::create_dir_all(file.with_file_name(""))
+        .and_then(|()| fs::write(file, config.to_string()))
+        .context("the config file cannot be copied")
 }

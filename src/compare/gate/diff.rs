@@ -1,4 +1,4 @@
-//! The files that a change alters, from the top of the repository.
+//! The files and objects that a change alters. Paths are relative to the top of the repository.
 
 use super::version::Version;
 use crate::manifest::{
@@ -11,58 +11,69 @@ use std::{
 };
 
 pub(super) struct Diff {
-    /// What changes of a submodule is its folder.
+    /// The files that git lists as changed. For a submodule, it lists only the folder.
     changed: BTreeSet<PathBuf>,
-    /// Those that differ in more than comments and layout.
+    /// The changed files that differ in more than comments and layout.
     pub(super) edited: BTreeSet<PathBuf>,
-    /// The objects that are written in them and differ, in both versions, and the claims and
-    /// namespaces that they no longer lead to.
+    /// Both versions of each object that differs in the edited files. Also the claims and
+    /// namespaces that these files no longer include.
     pub(super) objects: Vec<Object>,
 }
 
 impl Diff {
     pub(super) fn of(changed: &[PathBuf], versions: &[Version; 2], options: &LoadOptions) -> Self {
-        let is_edited = |path: &&PathBuf| {
-            let [before, after] =
-                versions.each_ref().map(|version| meaning(&version.top.join(path)));
-            before != after || before.is_none()
-        };
-        let edited: BTreeSet<PathBuf> = changed.iter().filter(is_edited).cloned().collect();
-        let [before, after] = versions.each_ref().map(|version| {
-            edited.iter().flat_map(|file| objects_in(version, file)).collect::<Vec<_>>()
-        });
-        let (old, new) =
-            (reached(&versions[0], &edited, options), reached(&versions[1], &edited, options));
-        let dropped = old
-            .difference(&new)
-            .filter(|file| !edited.contains(*file))
-            .flat_map(|file| objects_in(&versions[0], file));
-        let dropped =
-            dropped.filter(|object| matches!(object.kind(), "PersistentVolumeClaim" | "Namespace"));
-        let objects: Vec<Object> = differing(&before, &after).cloned().chain(dropped).collect();
+        let edited: BTreeSet<PathBuf> =
+            changed.iter().filter(|path| is_edited(versions, path)).cloned().collect();
+
+        let [base, change] = versions;
+        let before: Vec<Object> = edited.iter().flat_map(|file| objects_in(base, file)).collect();
+        let after: Vec<Object> = edited.iter().flat_map(|file| objects_in(change, file)).collect();
+        let mut objects: Vec<Object> = differing(&before, &after).cloned().collect();
+
+        let included_before = included_files(base, &edited, options);
+        let included_after = included_files(change, &edited, options);
+        for file in included_before.difference(&included_after) {
+            if !edited.contains(file) {
+                objects.extend(objects_in(base, file).into_iter().filter(is_claim_or_namespace));
+            }
+        }
+
         Self { changed: changed.iter().cloned().collect(), edited, objects }
     }
 
+    /// Whether the file, or a submodule that holds it, has changed in any way.
     pub(super) fn changes(&self, file: &Path) -> bool {
-        file.ancestors().any(|above| self.changed.contains(above))
+        file.ancestors().any(|ancestor| self.changed.contains(ancestor))
     }
 
+    /// Whether the file, or a submodule that holds it, differs in more than comments and layout.
     pub(super) fn edits(&self, file: &Path) -> bool {
-        file.ancestors().any(|above| self.edited.contains(above))
+        file.ancestors().any(|ancestor| self.edited.contains(ancestor))
     }
 }
 
-/// The objects as a file writes them; none if it is no manifest.
-pub(super) fn objects_in(version: &Version, file: &Path) -> Vec<Object> {
-    let text =
-        if is_manifest_name(file) { fs::read_to_string(version.top.join(file)).ok() } else { None };
-    text.and_then(|text| ManifestSet::parse(&text, file).ok())
-        .map(|set| set.objects)
-        .unwrap_or_default()
+/// A changed path that is a file in neither version, such as a submodule, counts as edited.
+fn is_edited([base, change]: &[Version; 2], path: &Path) -> bool {
+    let before = meaning(&base.top.join(path));
+    let after = meaning(&change.top.join(path));
+    before != after || before.is_none()
 }
 
-/// The files that the kustomizations and releases in these files lead to.
-fn reached(
+fn is_claim_or_namespace(object: &Object) -> bool {
+    matches!(object.kind(), "PersistentVolumeClaim" | "Namespace")
+}
+
+/// Returns the objects as they are written in a file, or none if the file is not a manifest.
+pub(super) fn objects_in(version: &Version, file: &Path) -> Vec<Object> {
+    if !is_manifest_name(file) {
+        return Vec::new();
+    }
+    let Ok(text) = fs::read_to_string(version.top.join(file)) else { return Vec::new() };
+    ManifestSet::parse(&text, file).map(|set| set.objects).unwrap_or_default()
+}
+
+/// Returns the files that the kustomizations and releases in these `files` include.
+fn included_files(
     version: &Version,
     files: &BTreeSet<PathBuf>,
     options: &LoadOptions,
@@ -77,19 +88,27 @@ fn reached(
     inputs.files.iter().filter_map(|file| version.in_repository(file)).collect()
 }
 
-/// The objects that only one side has in this form.
+/// Returns the objects that only one version has in this form, those of `before` first.
 pub(super) fn differing<'o>(
     before: &'o [Object],
     after: &'o [Object],
 ) -> impl Iterator<Item = &'o Object> {
-    [(before, after), (after, before)].into_iter().flat_map(|(own, other)| {
-        let known: BTreeSet<String> = other.iter().map(Object::hash).collect();
-        own.iter().filter(move |object| !known.contains(&object.hash()))
-    })
+    missing_from(before, after).chain(missing_from(after, before))
 }
 
-/// Whether one of the sources is the file, holds it, or is within it.
-pub(super) fn reads(sources: &BTreeSet<PathBuf>, file: &Path) -> bool {
-    file.ancestors().any(|above| sources.contains(above))
-        || sources.range(file.to_owned()..).next().is_some_and(|below| below.starts_with(file))
+/// Returns those `objects` that have no equal among the `others`.
+fn missing_from<'o>(objects: &'o [Object], others: &[Object]) -> impl Iterator<Item = &'o Object> {
+    let known: BTreeSet<String> = others.iter().map(Object::hash).collect();
+    objects.iter().filter(move |object| !known.contains(&object.hash()))
+}
+
+/// Whether one of the `sources` is `path`, contains it, or is within it.
+pub(super) fn reads(sources: &BTreeSet<PathBuf>, path: &Path) -> bool {
+    if path.ancestors().any(|ancestor| sources.contains(ancestor)) {
+        return true;
+    }
+
+    // The paths within a folder sort right after it.
+    let next_source = sources.range(path.to_owned()..).next();
+    next_source.is_some_and(|source| source.starts_with(path))
 }

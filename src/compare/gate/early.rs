@@ -1,4 +1,7 @@
 //! Finds regressions among the scenarios that have ended while the rest of their job still runs.
+//!
+//! The runs of both versions send each result as soon as they have it. A scenario can be judged
+//! when all its results have arrived from both.
 
 use super::{rules::is_result_of, set::Set, state::State, tried::Tried};
 use crate::{
@@ -7,32 +10,38 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
+/// The `side` of the version before the change, and of the version after it.
+const BEFORE: usize = 0;
+const AFTER: usize = 1;
+
 /// The results that the runs of one job have sent so far.
 pub(super) struct EarlyResults {
-    /// By their fingerprints.
+    /// By the fingerprint of the scenario.
     scenarios: BTreeMap<String, AwaitedScenario>,
 }
 
-/// Several Rules may have the same scenario, so each version has a list of cases.
+/// One scenario in both versions. Several Rules may have it, so each version has a list of cases.
 #[derive(Default)]
 struct AwaitedScenario {
-    /// Before the change, and after it.
     by_side: [Vec<AwaitedCase>; 2],
 }
 
 struct AwaitedCase {
     case: Case,
+    /// `None` until the case has ended.
     result: Option<ScenarioResult>,
 }
 
 impl EarlyResults {
+    /// Awaits the scenarios of a set, except those of the Rules that the change edits.
     pub(super) fn of(set: &Set) -> Self {
         let mut scenarios = BTreeMap::<String, AwaitedScenario>::new();
         let Some(rules) = &set.rules else { return Self { scenarios } };
+
         for (side, state) in set.states.iter().enumerate() {
             for case in state.iter().flat_map(State::cases) {
-                scenarios.entry(case.scenario.fingerprint()).or_default().by_side[side]
-                    .push(AwaitedCase { case, result: None });
+                let scenario = scenarios.entry(case.scenario.fingerprint()).or_default();
+                scenario.by_side[side].push(AwaitedCase { case, result: None });
             }
         }
 
@@ -42,7 +51,7 @@ impl EarlyResults {
         Self { scenarios }
     }
 
-    /// Returns whether this result completes a regression.
+    /// Records a result, and returns whether it completes a regression.
     pub(super) fn add(&mut self, side: usize, result: &ScenarioResult) -> bool {
         let mut is_new_regression = false;
         for scenario in self.scenarios.values_mut() {
@@ -53,12 +62,12 @@ impl EarlyResults {
         is_new_regression
     }
 
-    /// Both results of each scenario that held before and is violated. No later result can excuse
-    /// that, but for a repeat.
+    /// Returns both results of each scenario that held before the change and is violated after it.
+    /// Only a repeated run can still clear such a scenario.
     pub(super) fn regressions(&self) -> Tried {
         let mut tried = Tried::default();
         for scenario in self.scenarios.values().filter(|scenario| scenario.is_regression()) {
-            for side in [0, 1] {
+            for side in [BEFORE, AFTER] {
                 tried.results[side].scenarios.extend(scenario.results(side).cloned());
             }
         }
@@ -67,7 +76,7 @@ impl EarlyResults {
 }
 
 impl AwaitedScenario {
-    /// Returns whether one of its cases has waited for this result.
+    /// Gives the result to each case that waits for it, and returns whether there was one.
     fn add(&mut self, side: usize, result: &ScenarioResult) -> bool {
         let mut was_awaited = false;
         for awaited in &mut self.by_side[side] {
@@ -85,19 +94,24 @@ impl AwaitedScenario {
         self.by_side[side].iter().filter_map(|awaited| awaited.result.as_ref())
     }
 
+    /// Whether this version has the scenario, and all its cases have a result.
+    fn has_ended(&self, side: usize) -> bool {
+        let cases = &self.by_side[side];
+        !cases.is_empty() && cases.iter().all(|awaited| awaited.result.is_some())
+    }
+
     fn is_regression(&self) -> bool {
-        let has_ended = self
-            .by_side
-            .iter()
-            .all(|cases| !cases.is_empty() && cases.iter().all(|case| case.result.is_some()));
-        // A pass with a warning becomes a failure if the base turns out not to deploy.
-        let held_before = self
-            .results(0)
-            .all(|result| result.outcome == Outcome::Passed && result.findings.is_empty());
-        has_ended && held_before && self.results(1).any(is_violated)
+        let has_ended = self.has_ended(BEFORE) && self.has_ended(AFTER);
+        has_ended && self.results(BEFORE).all(is_clean_pass) && self.results(AFTER).any(is_violated)
     }
 }
 
+/// A pass with a warning does not count: it becomes a failure if the base turns out not to deploy.
+fn is_clean_pass(result: &ScenarioResult) -> bool {
+    result.outcome == Outcome::Passed && result.findings.is_empty()
+}
+
+/// Whether a scenario has failed that tests a guarantee, and not an event.
 fn is_violated(result: &ScenarioResult) -> bool {
     result.survival.is_none() && matches!(result.outcome, Outcome::Failed { .. })
 }

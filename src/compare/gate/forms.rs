@@ -1,5 +1,7 @@
-//! The forms of a system's manifests, on which the events run: with its own values, and with those
-//! of each variant.
+//! Renders the manifests of a system in each of its forms, so that the events can run on them.
+//!
+//! A form is the system with its own values, or with the values of one of the variants that the
+//! config file declares for it.
 
 use super::{
     gaps::Gap,
@@ -12,169 +14,226 @@ use crate::{
     manifest::inventory::Candidate,
     scenario::{problem::Problem, selection::Selection},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// A system, or one of its variants.
-struct Form<'f> {
+struct SystemForm<'f> {
+    /// The name of the system in each version.
     names: &'f Names,
-    /// Its name in each version.
-    variant: Option<[&'f String; 2]>,
+    /// `None` for the system with its own values.
+    variant: Option<VariantNames<'f>>,
 }
 
-/// One set for each form that a version declares.
+/// The name of a variant in each version. The two differ if the change renames it.
+#[derive(Clone, Copy)]
+struct VariantNames<'n> {
+    before: &'n str,
+    after: &'n str,
+}
+
+/// Returns one set for each form of a system that either version declares.
 ///
 /// # Errors
-/// The change makes one unreadable.
+/// The change makes a form unreadable.
 pub(super) async fn of_system(
     sides: &[Side<'_>; 2],
     names: &Names,
     sources: &BTreeSet<PathBuf>,
 ) -> Result<Vec<Set>, Problem> {
+    let mut forms = vec![SystemForm { names, variant: None }];
+    for variant in paired_variants(sides, names) {
+        forms.push(SystemForm { names, variant: Some(variant) });
+    }
+
     let mut sets = Vec::new();
-    for variant in [None].into_iter().chain(variants(sides, names).into_iter().map(Some)) {
-        let set = Form { names, variant }.set(sides).await?;
-        sets.extend(set.map(|set| Set { sources: sources.clone(), ..set }));
+    for form in forms {
+        if let Some(set) = form.render_both_versions(sides).await? {
+            sets.push(Set { sources: sources.clone(), ..set });
+        }
     }
     Ok(sets)
 }
 
-/// The names of each variant. If one goes with its files and one is added, that is a rename.
-fn variants<'s>(sides: &'s [Side<'_>; 2], names: &Names) -> Vec<[&'s String; 2]> {
-    let old = variant_names(&sides[0], names);
-    let new = variant_names(&sides[1], names);
-    let gone: Vec<&String> = old.difference(&new).copied().collect();
-    let added: Vec<&String> = new.difference(&old).copied().collect();
-    if let (&[was], &[now]) = (gone.as_slice(), added.as_slice()) {
-        let form = Form { names, variant: Some([was, now]) };
-        if form.borrowed(&sides[1], &sides[0]).is_none() {
-            return old.intersection(&new).map(|name| [*name; 2]).chain([[was, now]]).collect();
+/// Pairs the variants of both versions by name. If one variant is removed with its files and one is
+/// added, that counts as a rename.
+fn paired_variants<'s>(sides: &'s [Side<'_>; 2], names: &Names) -> Vec<VariantNames<'s>> {
+    let old = declared_variants(&sides[0], names);
+    let new = declared_variants(&sides[1], names);
+    let removed: Vec<&str> = old.difference(&new).copied().collect();
+    let added: Vec<&str> = new.difference(&old).copied().collect();
+
+    if let (&[before], &[after]) = (removed.as_slice(), added.as_slice()) {
+        let renamed = VariantNames { before, after };
+        let form = SystemForm { names, variant: Some(renamed) };
+        let old_files_are_gone = form.borrowed_selection(&sides[1], &sides[0]).is_none();
+        if old_files_are_gone {
+            let kept = old.intersection(&new).copied().map(VariantNames::unchanged);
+            return kept.chain([renamed]).collect();
         }
     }
-    old.union(&new).map(|name| [*name; 2]).collect()
+    old.union(&new).copied().map(VariantNames::unchanged).collect()
 }
 
-fn variant_names<'s>(side: &'s Side<'_>, names: &Names) -> BTreeSet<&'s String> {
-    let declared =
-        names[side.version.side].as_ref().and_then(|name| side.config.systems.variants.get(name));
-    declared.into_iter().flat_map(BTreeMap::keys).collect()
+fn declared_variants<'s>(side: &'s Side<'_>, names: &Names) -> BTreeSet<&'s str> {
+    let Some(system) = &names[side.version.side] else { return BTreeSet::new() };
+    let Some(variants) = side.config.systems.variants.get(system) else { return BTreeSet::new() };
+    variants.keys().map(String::as_str).collect()
 }
 
-/// The values files that a form uses without any other values, from the top of the repository. Its
-/// events test them as they are.
+/// Returns the values files that a form uses without any other values, relative to the top of the
+/// repository. The events of that form test such a file as it is.
 pub(super) fn sole_values(side: &Side<'_>, systems: &[Names]) -> Vec<PathBuf> {
-    let what = side.version.what(side.asked);
-    let names = systems.iter().flat_map(|names| &names[side.version.side]);
-    let forms = names.flat_map(|name| what.with_variants(name, &side.config));
-    let alone = forms.filter(|form| form.values.len() == 1 && form.charts.set.is_empty());
-    alone.filter_map(|form| side.version.in_repository(&form.values[0])).collect()
+    let selection = side.version.what(side.asked);
+    let mut files = Vec::new();
+    for names in systems {
+        let Some(system) = &names[side.version.side] else { continue };
+        for form in selection.with_variants(system, &side.config) {
+            if let [file] = form.values.as_slice()
+                && form.charts.set.is_empty()
+            {
+                files.extend(side.version.in_repository(file));
+            }
+        }
+    }
+    files
 }
 
-impl Form<'_> {
-    /// A version that does not declare the form renders it as the other does: a declaration neither
-    /// adds nor removes a Redis.
-    async fn set(&self, sides: &[Side<'_>; 2]) -> Result<Option<Set>, Problem> {
-        let name = self
-            .variant
-            .iter()
-            .fold(label(self.names), |system, [_, variant]| format!("{system}/{variant}"));
-        let mut set = Set { name, ..Set::default() };
+impl<'n> VariantNames<'n> {
+    fn unchanged(name: &'n str) -> Self {
+        Self { before: name, after: name }
+    }
+
+    fn in_version(self, side: &Side<'_>) -> &'n str {
+        if side.version.side == 0 { self.before } else { self.after }
+    }
+}
+
+impl SystemForm<'_> {
+    /// Returns `None` if the change has dropped the form, or if it has an error that the guarantees
+    /// of the system report.
+    ///
+    /// A version that does not declare the form renders it as the other version does, because a
+    /// declaration neither adds nor removes a Redis.
+    async fn render_both_versions(&self, sides: &[Side<'_>; 2]) -> Result<Option<Set>, Problem> {
+        let mut set = Set { name: self.set_name(), ..Set::default() };
         for (index, side) in sides.iter().enumerate() {
-            let own = self.selection(side, side);
-            let is_declared = own.is_some();
-            let Some(what) = own.or_else(|| self.borrowed(side, &sides[1 - index])) else {
+            let is_base = index == 0;
+            let other = &sides[1 - index];
+
+            let declared = self.selection(side, side);
+            let is_declared = declared.is_some();
+            let Some(selection) = declared.or_else(|| self.borrowed_selection(side, other)) else {
                 continue;
             };
-            match self.state(side, &what).await {
+
+            match self.render_state(side, &selection).await {
                 Ok(state) => {
-                    set.put(index, state.map(|state| state.into_form(&set.name, what.of_a_path())));
+                    let form = state.map(|state| state.into_form(&set.name, selection.of_a_path()));
+                    set.put(index, form);
                 }
-                Err(problem) if index == 0 => {
-                    set.gaps[0].push(Gap::of_unreadable(side, &set.name, &problem, true));
+                Err(problem) if is_base => {
+                    let gap = Gap::of_unreadable(side, &set.name, &problem, true);
+                    set.gaps[0].push(gap);
                 }
                 Err(problem) if is_declared && set.states[0].is_some() => {
                     return Err(side.version.reworded(&problem));
                 }
-                // The guarantees of the system report it.
+                // The guarantees of the system report this error.
                 Err(_) => return Ok(None),
             }
         }
+
         let is_dropped = set.states[1].is_none() && self.selection(&sides[1], &sides[1]).is_none();
-        Ok((!is_dropped).then_some(set))
+        if is_dropped { Ok(None) } else { Ok(Some(set)) }
     }
 
-    /// The form of the `other` version, if this one has its files. Values of the change must not
-    /// widen what the base reaches.
-    fn borrowed(&self, side: &Side<'_>, other: &Side<'_>) -> Option<Selection> {
-        let what = self.selection(side, other).filter(|what| has_files(side, what))?;
-        Some(Selection { trust: what.trust.frozen(), ..what })
-    }
-
-    /// How `side` reads the form that `declaring` has in its config file.
-    fn selection(&self, side: &Side<'_>, declaring: &Side<'_>) -> Option<Selection> {
-        let name = self.names[declaring.version.side].as_ref()?;
-        let what = side.version.what(side.asked);
+    /// Returns `SYSTEM` or `SYSTEM/VARIANT`.
+    fn set_name(&self) -> String {
+        let system = label(self.names);
         match self.variant {
-            None => {
-                Some(what.of_system(name, &declaring.config).applied_by(name, &declaring.config))
-            }
-            Some(wanted) => what
-                .variants(name, &declaring.config)
-                .find(|(variant, _)| *variant == wanted[declaring.version.side])
-                .map(|(_, what)| what.applied_by(name, &declaring.config)),
+            Some(variant) => format!("{system}/{}", variant.after),
+            None => system,
         }
     }
 
-    async fn state(&self, side: &Side<'_>, what: &Selection) -> Result<Option<State>, Problem> {
-        let candidate = Candidate::of_paths(&what.manifests, &side.listing);
-        let rendered = match self.rendered_with_system(side).await {
+    /// Returns the form as the `other` version declares it, if `side` has its files.
+    fn borrowed_selection(&self, side: &Side<'_>, other: &Side<'_>) -> Option<Selection> {
+        let selection = self.selection(side, other)?;
+        if !has_declared_files(side, &selection) {
+            return None;
+        }
+        // Values of the change must not widen what the base may reach.
+        Some(Selection { trust: selection.trust.frozen(), ..selection })
+    }
+
+    /// Returns the selection with which `side` renders the form that `declaring` has in its config
+    /// file, or `None` if that file does not have the form.
+    fn selection(&self, side: &Side<'_>, declaring: &Side<'_>) -> Option<Selection> {
+        let system = self.names[declaring.version.side].as_ref()?;
+        let config = &declaring.config;
+        let given = side.version.what(side.asked);
+
+        let Some(variant) = self.variant else {
+            return Some(given.of_system(system, config).applied_by(system, config));
+        };
+        let wanted = variant.in_version(declaring);
+        let (_, selection) =
+            given.variants(system, config).find(|(name, _)| name.as_str() == wanted)?;
+        Some(selection.applied_by(system, config))
+    }
+
+    async fn render_state(
+        &self,
+        side: &Side<'_>,
+        selection: &Selection,
+    ) -> Result<Option<State>, Problem> {
+        let candidate = Candidate::of_paths(&selection.manifests, &side.listing);
+        let rendered = match self.already_rendered(side).await {
             Some(rendered) => rendered,
-            None => render(side, what, &candidate).await?,
+            None => render(side, selection, &candidate).await?,
         };
         Ok(State::of(side, &rendered, Some(&candidate)).await)
     }
 
-    async fn rendered_with_system(&self, side: &Side<'_>) -> Option<Rendered> {
-        let system = side.rendered.get(self.names[side.version.side].as_ref()?)?.as_ref().ok()?;
+    /// Returns the manifests of the form, if they were rendered together with the system.
+    async fn already_rendered(&self, side: &Side<'_>) -> Option<Rendered> {
+        let name = self.names[side.version.side].as_ref()?;
+        let system = side.rendered.get(name)?.as_ref().ok()?;
         let Some(variant) = self.variant else { return Some(system.clone()) };
-        let subject = Arc::clone(system.subject.parts.variants.get(variant[side.version.side])?);
-        Some(Rendered { set: subject.manifests().await.ok()?, subject })
+
+        let subject = Arc::clone(system.subject.parts.variants.get(variant.in_version(side))?);
+        let set = subject.manifests().await.ok()?;
+        Some(Rendered { set, subject })
     }
 }
 
+/// Renders a form, unless the config file names a path that this version may not read.
 async fn render(
     side: &Side<'_>,
-    what: &Selection,
+    selection: &Selection,
     candidate: &Candidate,
 ) -> Result<Rendered, Problem> {
-    if let Some(path) =
-        declared_files(side, what).into_iter().find(|path| !what.trust.admits_path(path))
-    {
-        return Err(anyhow::anyhow!(what.trust.refuse_path(path)).into());
+    for path in declared_files(side, selection) {
+        if !selection.trust.admits_path(path) {
+            return Err(anyhow::anyhow!(selection.trust.refuse_path(path)).into());
+        }
     }
-    let loaded = candidate.load(&what.load_options(&side.config)).await.loaded;
-    side.load(
-        &what.of_a_path(),
-        &side.version.as_path(&candidate.path().to_string_lossy()),
-        Some(loaded),
-    )
-    .await
+
+    let loaded = candidate.load(&selection.load_options(&side.config)).await.loaded;
+    let name = side.version.as_path(&candidate.path().to_string_lossy());
+    side.load(&selection.of_a_path(), &name, Some(loaded)).await
 }
 
-/// The paths that come from the config file, and not from the command line.
-fn declared_files<'w>(side: &Side<'_>, what: &'w Selection) -> Vec<&'w PathBuf> {
+/// Returns the paths of a selection that come from the config file, and not from the command line.
+fn declared_files<'s>(side: &Side<'_>, selection: &'s Selection) -> Vec<&'s PathBuf> {
     let given = side.version.what(side.asked);
-    let is_given = |path: &PathBuf| {
-        given.manifests.iter().chain(given.shared_files()).any(|other| other == path)
-    };
-    what.manifests.iter().chain(what.shared_files()).filter(|path| !is_given(path)).collect()
+    let given_files: Vec<&PathBuf> = given.manifests.iter().chain(given.shared_files()).collect();
+    let files = selection.manifests.iter().chain(selection.shared_files());
+    files.filter(|path| !given_files.contains(path)).collect()
 }
 
-fn has_files(side: &Side<'_>, what: &Selection) -> bool {
-    declared_files(side, what).into_iter().all(|path| {
+fn has_declared_files(side: &Side<'_>, selection: &Selection) -> bool {
+    declared_files(side, selection).into_iter().all(|path| {
         side.version.in_repository(path).is_some() && side.version.folder.join(path).exists()
     })
 }

@@ -1,10 +1,14 @@
-//! What cannot be rendered or run. It decides the exit code only if the change alters it.
+//! Tracks the gaps of a comparison: releases, resources and files that cannot be rendered or run.
+//!
+//! A gap that is the same in both versions is only a remark. It affects the exit code only if the
+//! change alters it.
 
 use super::side::{Rendered, Side};
 use crate::{
-    config_file::Config,
+    config_file::{Acceptance, Config},
     manifest::{
-        Listed, Object, Place, Untested, is_kustomization_file, meaning, normal, operator::named_by,
+        Listed, ManifestSet, Object, Place, Untested, is_kustomization_file, meaning, normal,
+        operator::named_by,
     },
     scenario::problem::Problem,
     verdicts::{
@@ -14,77 +18,98 @@ use crate::{
     },
 };
 use sha2::{Digest as _, Sha256};
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
+/// A part of one version that cannot be tested.
 #[derive(Clone, Debug)]
 pub(super) struct Gap {
     /// `HelmRelease jobs`; empty for a whole deployment or file.
     pub(super) subject: String,
-    /// Changes with all that it is made from, except for comments.
+    /// Changes whenever one of the subject's inputs does, except for comments.
     pub(super) fingerprint: String,
     place: Place,
-    /// Why, and what to do.
+    /// Why it cannot be tested, and what to do.
     reason: String,
-    /// Something in its files shows a Redis.
+    /// Whether its files show signs of a Redis.
     shows_redis: bool,
 }
 
 impl Gap {
-    /// The releases and resources of a deployment that cannot run on the target.
+    /// Returns the releases and resources of a deployment that cannot run on the target.
     pub(super) fn all_of(side: &mut Side<'_>, Rendered { subject, set }: &Rendered) -> Vec<Self> {
         let Some(releases) = subject.releases() else { return Vec::new() };
-        let is_local = side.asked.what.is_local;
+
         // Loading does not list the charts of kustomizations.
-        let is_unlisted = |listed: &&Listed| is_kustomization_file(&listed.file);
-        let written: Vec<Listed> =
-            side.graph.releases.iter().filter(is_unlisted).cloned().collect();
-        let untested = releases
-            .untested
-            .iter()
-            .filter(|one| is_local || !one.needs_operator)
-            .map(|one| (one, true));
-        let gap = |(one, shows_redis): (&Untested, bool)| {
-            let declared =
-                releases.declared.iter().chain(&written).filter(|listed| {
-                    listed.subject == one.subject && listed.file == one.place.file
-                });
-            let files: BTreeSet<PathBuf> =
-                declared.flat_map(|listed| side.inputs_of(listed).files).collect();
-            let mut fingerprint = one.fingerprint.clone() + &digest(side, &files);
-            if let Some(resource) = one.resource(set) {
-                fingerprint.extend(
-                    named_by(resource, &set.objects)
-                        .map(Object::hash)
-                        .chain([resource.key().to_string()]),
-                );
+        let listed = side.graph.releases.iter();
+        let of_kustomizations: Vec<Listed> =
+            listed.filter(|release| is_kustomization_file(&release.file)).cloned().collect();
+        let declared: Vec<&Listed> = releases.declared.iter().chain(&of_kustomizations).collect();
+
+        let mut gaps = Vec::new();
+        for untested in &releases.untested {
+            // The resource of an operator can run on a cluster.
+            if side.asked.what.is_local || !untested.needs_operator {
+                gaps.push(Self::from_untested(side, set, &declared, untested));
             }
-            Self {
-                subject: one.subject.clone(),
-                fingerprint,
-                place: one.place.clone(),
-                reason: one.reason.clone(),
-                shows_redis,
-            }
-        };
-        untested.chain(releases.left_out.iter().map(|one| (one, false))).map(gap).collect()
+        }
+        for left_out in &releases.left_out {
+            let gap = Self::from_untested(side, set, &declared, left_out);
+            gaps.push(Self { shows_redis: false, ..gap });
+        }
+        gaps
     }
 
+    fn from_untested(
+        side: &mut Side<'_>,
+        set: &ManifestSet,
+        declared: &[&Listed],
+        untested: &Untested,
+    ) -> Self {
+        let mut files = BTreeSet::new();
+        for release in declared {
+            if release.subject == untested.subject && release.file == untested.place.file {
+                files.extend(side.inputs_of(release).files);
+            }
+        }
+
+        let mut fingerprint = untested.fingerprint.clone() + &digest_of_files(side, &files);
+        if let Some(resource) = untested.resource(set) {
+            fingerprint.extend(named_by(resource, &set.objects).map(Object::hash));
+            fingerprint.push_str(&resource.key().to_string());
+        }
+
+        Self {
+            subject: untested.subject.clone(),
+            fingerprint,
+            place: untested.place.clone(),
+            reason: untested.reason.clone(),
+            shows_redis: true,
+        }
+    }
+
+    /// Returns the gap for a whole deployment or system that cannot be read.
     pub(super) fn of_unreadable(
         side: &Side<'_>,
         name: &str,
         problem: &Problem,
         shows_redis: bool,
     ) -> Self {
-        let (label, words) = (
-            name.trim_start_matches("./"),
-            ["could not be read as it was before", "cannot be read"][side.version.side],
-        );
-        let fingerprint =
-            side.inputs.get(name).map(|inputs| digest(side, &inputs.files)).unwrap_or_default();
-        let reason = format!("{label} {words}: {}", side.version.describe(problem));
+        let label = name.trim_start_matches("./");
+        let is_base = side.version.side == 0;
+        let failure = if is_base { "could not be read as it was before" } else { "cannot be read" };
+        let reason = format!("{label} {failure}: {}", side.version.describe(problem));
+
+        let fingerprint = match side.inputs.get(name) {
+            Some(inputs) => digest_of_files(side, &inputs.files),
+            None => String::new(),
+        };
         Self { fingerprint, shows_redis, ..Self::of_file(label.into(), reason) }
     }
 
+    /// Returns the gap for a whole file.
     pub(super) fn of_file(file: PathBuf, reason: String) -> Self {
         Self {
             subject: String::new(),
@@ -95,7 +120,7 @@ impl Gap {
         }
     }
 
-    fn sentence(&self) -> String {
+    fn message(&self) -> String {
         let Self { place, subject, reason, .. } = self;
         if subject.is_empty() {
             reason.clone()
@@ -104,31 +129,27 @@ impl Gap {
         }
     }
 
-    /// Adds its finding, which leaves the change undecided if the gap may hide data and is not
-    /// accepted.
+    fn is_same_as(&self, other: &Self) -> bool {
+        self.subject == other.subject && self.fingerprint == other.fingerprint
+    }
+
+    /// Adds the gap's finding. If the gap may hide data and is not accepted, the change is
+    /// undecided. Otherwise the finding is a warning.
     pub(super) fn report(
         &self,
         system: &str,
         may_hide_data: bool,
-        [old, new]: [&Config; 2],
+        configs: [&Config; 2],
         changes: &mut Changes,
     ) {
         let subject =
             if self.subject.is_empty() { self.place.to_string() } else { self.subject.clone() };
         let mut finding =
             Finding::not_tested(subject, self.reason.clone(), Some(self.place.clone()));
-        let mut entries = new.accept.iter().filter(|entry| {
-            let is_covered = |path: PathBuf| {
-                self.place.file.starts_with(&path) || PathBuf::from(system).starts_with(path)
-            };
-            entry.finding == finding.id && entry.path.as_deref().map(normal).is_none_or(is_covered)
-        });
-        // An entry of the base must not hide a later loss.
-        let entry = entries
-            .find(|entry| !old.accept.contains(entry) || !self.shows_redis && entry.path.is_some());
-        finding.accepted = entry.map(|entry| entry.reason.clone());
-        if may_hide_data && entry.is_none() {
-            changes.undecided.push(self.sentence());
+        finding.accepted = self.accepted_reason(&finding.id, system, configs);
+
+        if may_hide_data && finding.accepted.is_none() {
+            changes.undecided.push(self.message());
         } else {
             finding.severity = Severity::Warning;
         }
@@ -136,51 +157,90 @@ impl Gap {
             changes.findings.push(Reported::new(finding, system, None));
         }
     }
+
+    /// Returns the reason of the `accept` entry for this gap, or `None` if there is no such entry.
+    fn accepted_reason(&self, id: &str, system: &str, [old, new]: [&Config; 2]) -> Option<String> {
+        for entry in &new.accept {
+            if entry.finding != id || !self.is_in_scope_of(entry, system) {
+                continue;
+            }
+
+            // An entry of the base must not hide a later loss. It still counts only if it is
+            // limited to a path, and the gap shows no Redis.
+            let is_new = !old.accept.contains(entry);
+            let still_counts = entry.path.is_some() && !self.shows_redis;
+            if is_new || still_counts {
+                return Some(entry.reason.clone());
+            }
+        }
+        None
+    }
+
+    fn is_in_scope_of(&self, entry: &Acceptance, system: &str) -> bool {
+        let Some(path) = &entry.path else { return true };
+        let path = normal(path);
+        self.place.file.starts_with(&path) || Path::new(system).starts_with(path)
+    }
 }
 
-fn digest(side: &Side<'_>, files: &BTreeSet<PathBuf>) -> String {
-    let contents = files.iter().filter_map(|file| meaning(&side.version.top.join(file)));
-    format!(
-        "{:x}",
-        contents
-            .fold(Sha256::new(), |hash, content| hash.chain_update(content).chain_update([0]))
-            .finalize()
-    )
+/// Hashes the contents of these files, without their comments and layout.
+fn digest_of_files(side: &Side<'_>, files: &BTreeSet<PathBuf>) -> String {
+    let mut hasher = Sha256::new();
+    for content in files.iter().filter_map(|file| meaning(&side.version.top.join(file))) {
+        hasher.update(content);
+        hasher.update([0_u8]);
+    }
+    format!("{:x}", hasher.finalize())
 }
 
-/// Reports the gaps that differ between the versions. The others are remarks.
+/// Reports the gaps of a set that differ between the versions. The others become remarks.
 pub(super) fn compare(
     name: &str,
-    gaps: &[Vec<Gap>; 2],
+    [gaps_before, gaps_after]: &[Vec<Gap>; 2],
     sides: &[Side<'_>; 2],
     changes: &mut Changes,
 ) {
+    let base = &sides[0];
     let configs = sides.each_ref().map(|side| &side.config);
-    let (mut old, mut new) = (gaps[0].iter().collect::<Vec<_>>(), Vec::new());
-    for gap in &gaps[1] {
-        let same = old
-            .iter()
-            .position(|old| (&old.subject, &old.fingerprint) == (&gap.subject, &gap.fingerprint));
-        let is_given = gap.subject.is_empty() && sides[0].asked.names(name);
-        match same.map(|index| old.swap_remove(index)) {
-            Some(_) if !is_given => changes.remarks.push(gap.sentence()),
-            _ => new.push(gap),
+
+    let mut only_before: Vec<&Gap> = gaps_before.iter().collect();
+    let mut to_report = Vec::new();
+    for gap in gaps_after {
+        let Some(index) = only_before.iter().position(|old| old.is_same_as(gap)) else {
+            to_report.push(gap);
+            continue;
+        };
+        only_before.swap_remove(index);
+
+        let is_named_by_user = gap.subject.is_empty() && base.asked.names(name);
+        if is_named_by_user {
+            to_report.push(gap);
+        } else {
+            changes.remarks.push(gap.message());
         }
     }
-    for gap in &new {
+
+    for gap in &to_report {
         // A release that the change adds has no data yet.
-        let mut declared = sides[0]
-            .releases()
-            .flat_map(|(_, releases)| &releases.declared)
-            .chain(&sides[0].graph.releases);
-        let was_there = !old.is_empty()
-            || gap.subject.is_empty()
-            || declared.any(|release| release.subject == gap.subject);
-        gap.report(name, gap.shows_redis || was_there, configs, changes);
+        let may_have_existed =
+            !only_before.is_empty() || gap.subject.is_empty() || declares(base, &gap.subject);
+        gap.report(name, gap.shows_redis || may_have_existed, configs, changes);
     }
-    for gap in old.into_iter().filter(|old| new.iter().all(|new| new.subject != old.subject)) {
+
+    for gap in only_before {
+        if to_report.iter().any(|reported| reported.subject == gap.subject) {
+            continue;
+        }
         let when = if gap.subject.is_empty() { "" } else { "before the change, " };
-        Gap { reason: format!("{when}{}", gap.reason), ..gap.clone() }
-            .report(name, true, configs, changes);
+        let former = Gap { reason: format!("{when}{}", gap.reason), ..gap.clone() };
+        former.report(name, true, configs, changes);
     }
+}
+
+/// Whether this version declares a release with this subject.
+fn declares(side: &Side<'_>, subject: &str) -> bool {
+    side.releases()
+        .flat_map(|(_, releases)| &releases.declared)
+        .chain(&side.graph.releases)
+        .any(|release| release.subject == subject)
 }

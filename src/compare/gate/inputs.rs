@@ -1,4 +1,5 @@
-//! The files that the scenarios of a system can read. An edit of one makes them run.
+//! Lists the files that the scenarios of a system can read. If a change edits one of these files,
+//! the scenarios must run.
 
 use super::{digest::digest, runbook::ShellFiles, version::Version};
 use crate::{
@@ -21,40 +22,47 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The permission bit that lets the owner execute a file.
+const OWNER_EXECUTE: u32 = 0o100;
+
 /// The digest of each file, by its path from the top of the repository.
 pub(super) type Files = BTreeMap<PathBuf, String>;
 
-pub(super) fn files(subject: &Subject, version: &Version, of_shell: &ShellFiles) -> Files {
-    let is_readable = |file: &PathBuf| file.is_file() && subject.options.trust.admits_path(file);
-    let mut files = Files::new();
-    let found = looked_up(subject, version)
-        .into_iter()
-        .chain(of_shell.required.union(&of_shell.possible).cloned());
-    for file in found.filter(|file| version.trust.is_inside(file)).filter(is_readable) {
-        // In a runbook, a comment marks the block.
-        let content = if is_manifest_name(&file) { meaning(&file) } else { fs::read(&file).ok() };
-        files.insert(
-            version.portable(&normal(&file)).to_owned(),
-            digest((content, is_executable(&file))),
-        );
+/// Returns the digest of each file that the scenarios of a system can read.
+pub(super) fn files(subject: &Subject, version: &Version, shell_files: &ShellFiles) -> Files {
+    let is_readable = |file: &Path| file.is_file() && subject.options.trust.admits_path(file);
+    let key = |file: &Path| version.portable(&normal(file)).to_owned();
+    let mut digests = Files::new();
+
+    let mut implied = files_beside_manifests(subject, version);
+    implied.extend(shell_files.required.union(&shell_files.possible).cloned());
+    for file in implied {
+        if version.trust.is_inside(&file) && is_readable(&file) {
+            // Comments are ignored only in manifests. In a runbook, a comment marks the block.
+            let content =
+                if is_manifest_name(&file) { meaning(&file) } else { fs::read(&file).ok() };
+            digests.insert(key(&file), digest((content, is_executable(&file))));
+        }
     }
-    for (file, running) in &of_shell.recipes {
-        files.insert(version.portable(&normal(file)).to_owned(), digest(running));
+
+    // In the file of a task runner, only the recipes that run count.
+    for (file, running_recipes) in &shell_files.recipes {
+        digests.insert(key(file), digest(running_recipes));
     }
-    for file in named(subject, version).into_iter().filter(is_readable) {
-        files.insert(
-            version.portable(&normal(&file)).to_owned(),
-            digest((fs::read(&file).ok(), is_executable(&file))),
-        );
+
+    for file in files_named_by_steps(subject, version) {
+        if is_readable(&file) {
+            digests.insert(key(&file), digest((fs::read(&file).ok(), is_executable(&file))));
+        }
     }
-    files
+    digests
 }
 
 fn is_executable(file: &Path) -> bool {
-    file.metadata().is_ok_and(|about| about.permissions().mode() & 0o100 != 0)
+    file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & OWNER_EXECUTE != 0)
 }
 
-/// The files that these variants are made from.
+/// Returns the files that these variants of a system are made from.
 pub(super) async fn of_variants(
     subject: &Subject,
     names: &[&String],
@@ -64,65 +72,68 @@ pub(super) async fn of_variants(
     let mut roots = Vec::new();
     for name in names {
         let Variant::Overlay(folder, _) = subject.variant(name).await else { continue };
-        let project = if *name == "compose" {
+        let compose_files = if *name == "compose" {
             compose::files_of(&folder, version.root())
         } else {
             Vec::new()
         };
-        let paths = if project.is_empty() { vec![folder] } else { project };
+        let paths = if compose_files.is_empty() { vec![folder] } else { compose_files };
         roots.extend(Candidate::of_paths(&paths, listing).roots(listing));
     }
     InputGraph::within(&version.top, listing.clone()).inputs(&roots).files
 }
 
-/// The files that a team's steps name, by themselves or by their folder.
-fn named(subject: &Subject, version: &Version) -> Vec<PathBuf> {
-    let name = &subject.system.name;
-    let folders = subject
-        .config
-        .named_folders(name)
-        .into_iter()
-        .filter(|folder| version.in_repository(folder).is_some());
-    let in_folders = folders.flat_map(|folder| files_below(&folder, version.root()));
-    subject.config.named_files(name).into_iter().chain(in_folders).collect()
+/// Returns the files that a team's own steps name, directly or by their folder.
+fn files_named_by_steps(subject: &Subject, version: &Version) -> Vec<PathBuf> {
+    let system = &subject.system.name;
+    let mut files = subject.config.named_files(system);
+    for folder in subject.config.named_folders(system) {
+        if version.in_repository(&folder).is_some() {
+            files.extend(files_below(&folder, version.root()));
+        }
+    }
+    files
 }
 
-/// The files that steps find by their position beside the manifests.
-fn looked_up(subject: &Subject, version: &Version) -> Vec<PathBuf> {
-    let system = &subject.system;
-    let tree = version.folder.join(&system.tree);
-    let folders = neighbourhood(&tree, version.root());
-    let scenarios = || {
-        system
-            .documents
-            .iter()
-            .flat_map(|document| &document.guarantees)
-            .flat_map(|guarantee| &guarantee.scenarios)
-    };
-    let has = |property| scenarios().any(|scenario| scenario.steps.have(property));
+/// Returns the files that steps find by their position beside the manifests.
+fn files_beside_manifests(subject: &Subject, version: &Version) -> Vec<PathBuf> {
+    let tree = version.folder.join(&subject.system.tree);
+    let nearby_folders = neighbourhood(&tree, version.root());
 
     let mut files = Vec::new();
-    if has(Property::ReadsMonitoring) {
+    if has_step_with(subject, Property::ReadsMonitoring) {
         files.extend(Dashboard::file_near(&tree));
     }
 
-    let built_in = subject.config.built_in(&system.name);
-    for name in built_in.into_iter().flat_map(|system| system.files) {
-        files.extend(folders.iter().map(|folder| folder.join(name)));
+    let built_in = subject.config.built_in(&subject.system.name);
+    if let Some(system) = built_in {
+        for name in system.files {
+            files.extend(nearby_folders.iter().map(|folder| folder.join(name)));
+        }
     }
 
-    // A runbook may use any file of the tree. Built-in steps also read kustomizations, and overlays
-    // that they do not name.
-    let of_tree = || files_below(&home_under(&tree, version.root()), version.root());
-    if has(Property::RunsRunbook) {
-        files.extend(folders.first().map(|folder| folder.join("README.md")));
-        files.extend(of_tree());
+    let files_of_tree = || files_below(&home_under(&tree, version.root()), version.root());
+    if has_step_with(subject, Property::RunsRunbook) {
+        // A runbook may use any file of the tree.
+        files.extend(nearby_folders.first().map(|folder| folder.join("README.md")));
+        files.extend(files_of_tree());
     } else if built_in.is_some() {
-        files.extend(
-            of_tree()
-                .into_iter()
-                .filter(|file| file.extension().is_none_or(|extension| extension != "md")),
-        );
+        // Built-in steps also read kustomizations, and overlays that they do not name.
+        files.extend(files_of_tree().into_iter().filter(|file| !is_markdown(file)));
     }
     files
+}
+
+fn has_step_with(subject: &Subject, property: Property) -> bool {
+    subject
+        .system
+        .documents
+        .iter()
+        .flat_map(|document| &document.guarantees)
+        .flat_map(|guarantee| &guarantee.scenarios)
+        .any(|scenario| scenario.steps.have(property))
+}
+
+fn is_markdown(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "md")
 }

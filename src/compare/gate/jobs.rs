@@ -1,4 +1,5 @@
-//! Splits what a set needs into jobs, so that the cheap ones give their answer first.
+//! Splits the events or scenarios of a set into jobs, so that the cheap ones give their answer
+//! first.
 
 use super::{request::Request, rules::Rules, set::Set};
 use crate::{
@@ -11,114 +12,140 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The kinds of jobs, in the order in which they start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum JobKind {
+    /// Scenarios that only read files.
     FileChecks,
-    /// Scenarios that only look at one deployment, which they share.
+    /// Scenarios that only observe a deployment, and so can share one.
     SharedScenarios,
     Scenarios,
-    /// With the upgrade.
+    /// The selected events, including the upgrade.
     Events,
     LongScenarios,
+    /// Optional events that run because the change alters a setting that decides them.
     CapacityEvents,
 }
 
-/// What runs together in both versions of a set.
+/// The events or scenarios that run together, in both versions of a set.
 #[derive(Clone, Debug)]
 pub(super) struct Job {
     pub(super) kind: JobKind,
-    /// As `--event`.
+    /// The values of `--event`. An empty list selects the default events.
     pub(super) events: Vec<Choice>,
-    /// The fingerprints of a system's scenarios.
+    /// The fingerprints of a system's scenarios; `None` for a job of events.
     pub(super) scenarios: Option<BTreeSet<String>>,
 }
 
 impl Job {
-    /// All jobs of a set. Outside this machine each run may start a cluster, so there a set has
-    /// only one.
-    pub(super) fn all_of(set: &Set, asked: &Request<'_>) -> Vec<Self> {
+    /// Returns the jobs of a set. Unless the target is local, each run may start a cluster, so a
+    /// set then has only one job.
+    pub(super) fn all_of(set: &Set, request: &Request<'_>) -> Vec<Self> {
         match &set.rules {
-            Some(rules) => of_scenarios(set, rules, asked),
-            None => of_events(set, asked),
+            Some(rules) => scenario_jobs(set, rules, request),
+            None => event_jobs(set, request),
         }
     }
 
-    /// How many events it runs on one version of one Redis.
-    pub(super) fn event_count(&self, is_single: bool) -> usize {
+    /// Counts the events that the job runs on one version of one Redis, without the upgrade.
+    pub(super) fn event_count(&self, is_single_pod: bool) -> usize {
         let choices = if self.events.is_empty() { &[Choice::Default] } else { &self.events[..] };
-        let mut events = Event::ALL.to_vec();
-        events.retain(|event| {
-            *event != Event::Upgrade && choices.iter().any(|choice| choice.includes(*event))
-        });
-        events.retain(|event| !is_single || !event.spec().needs.has_several_pods());
-        events.len()
+        Event::ALL
+            .iter()
+            .copied()
+            .filter(|event| *event != Event::Upgrade && is_chosen(*event, choices))
+            .filter(|event| !is_single_pod || !event.spec().needs.has_several_pods())
+            .count()
     }
 
+    /// Whether the job runs the scenario of this case.
     pub(super) fn has(&self, case: &Case) -> bool {
-        self.scenarios.as_ref().is_some_and(|all| all.contains(&case.scenario.fingerprint()))
+        let Some(fingerprints) = &self.scenarios else { return false };
+        fingerprints.contains(&case.scenario.fingerprint())
     }
 }
 
-fn of_events(set: &Set, asked: &Request<'_>) -> Vec<Job> {
-    let mut job = Job { kind: JobKind::Events, events: asked.events.to_vec(), scenarios: None };
-    let runs_defaults = asked.events.is_empty() || asked.events.contains(&Choice::Default);
-    let is_named = |event: &Event| asked.events.iter().any(|choice| choice.includes(*event));
-    let touched: Vec<Choice> = set
+fn is_chosen(event: Event, choices: &[Choice]) -> bool {
+    choices.iter().any(|choice| choice.includes(event))
+}
+
+/// Returns the jobs for the selected events. A run of the default events also gets the optional
+/// events whose settings the change alters.
+fn event_jobs(set: &Set, request: &Request<'_>) -> Vec<Job> {
+    let mut job = Job { kind: JobKind::Events, events: request.events.to_vec(), scenarios: None };
+
+    let extra_events: Vec<Choice> = set
         .touched_events()
         .into_iter()
-        .filter(|event| !is_named(event))
+        .filter(|event| !is_chosen(*event, request.events))
         .map(Choice::One)
         .collect();
-    if touched.is_empty() || !runs_defaults || !asked.what.guarantees.is_empty() {
+    let runs_defaults = request.events.is_empty() || request.events.contains(&Choice::Default);
+    let names_guarantees = !request.what.guarantees.is_empty();
+    if extra_events.is_empty() || !runs_defaults || names_guarantees {
         return vec![job];
     }
 
-    if asked.what.is_local {
-        return vec![job, Job { kind: JobKind::CapacityEvents, events: touched, scenarios: None }];
+    if request.what.is_local {
+        let extra = Job { kind: JobKind::CapacityEvents, events: extra_events, scenarios: None };
+        return vec![job, extra];
     }
-    job.events.extend(touched.into_iter().chain([Choice::Default]));
+    job.events.extend(extra_events);
+    job.events.push(Choice::Default);
     vec![job]
 }
 
-fn of_scenarios(set: &Set, rules: &Rules, asked: &Request<'_>) -> Vec<Job> {
-    let is_split = asked.what.is_local && asked.events.is_empty();
+/// Returns one job for each kind of scenario that must run. If the set's content is unchanged, only
+/// the scenarios of edited Rules must.
+fn scenario_jobs(set: &Set, rules: &Rules, request: &Request<'_>) -> Vec<Job> {
+    let kinds = selected_scenarios(set, rules, request);
+
+    // An edited Rule can be judged only with both versions of all its scenarios. So the edited
+    // scenarios run together, in the last job that any of them belongs to.
+    let edited = rules.scenarios_of(&rules.changed_ids());
+    let has_both_versions = set.states.iter().all(Option::is_some);
+    let kind_of_edited = if has_both_versions {
+        edited.iter().filter_map(|scenario| kinds.get(scenario).copied()).max()
+    } else {
+        None
+    };
+
+    let mut by_kind = BTreeMap::<JobKind, BTreeSet<String>>::new();
+    for (scenario, kind) in kinds {
+        if edited.contains(&scenario) {
+            by_kind.entry(kind_of_edited.unwrap_or(kind)).or_default().insert(scenario);
+        } else if set.has_other_content() {
+            by_kind.entry(kind).or_default().insert(scenario);
+        }
+    }
+
+    let mut jobs = Vec::new();
+    for (kind, scenarios) in by_kind {
+        jobs.push(Job { kind, events: request.events.to_vec(), scenarios: Some(scenarios) });
+    }
+    jobs
+}
+
+/// Returns the fingerprint of each scenario that the user has selected, with the kind of its job.
+fn selected_scenarios(
+    set: &Set,
+    rules: &Rules,
+    request: &Request<'_>,
+) -> BTreeMap<String, JobKind> {
     let cases = set.cases();
 
     // The base may have a selected Rule under another id.
-    let ids: Vec<String> =
-        cases.iter().map(|case| case.guarantee.clone()).filter(|id| asked.what.takes(id)).collect();
-    let followed = rules.scenarios_of(&ids);
-    let mut kinds = BTreeMap::new();
-    for case in cases.iter().filter(|case| {
-        asked.what.takes(&case.guarantee) || followed.contains(&case.scenario.fingerprint())
-    }) {
-        kinds.insert(
-            case.scenario.fingerprint(),
-            if is_split { kind_of(case) } else { JobKind::Scenarios },
-        );
-    }
+    let mut selected_ids: Vec<String> = cases.iter().map(|case| case.guarantee.clone()).collect();
+    selected_ids.retain(|id| request.what.takes(id));
+    let of_selected_rules = rules.scenarios_of(&selected_ids);
 
-    // An edited Rule can be judged only with both versions of all its scenarios.
-    let edited = rules.scenarios_of(&rules.changed_ids());
-    let has_both_versions = set.states.iter().all(Option::is_some);
-    let last_of_edited = edited
-        .iter()
-        .filter_map(|scenario| kinds.get(scenario).copied())
-        .max()
-        .filter(|_| has_both_versions);
-    let mut jobs = BTreeMap::<JobKind, BTreeSet<String>>::new();
-    for (scenario, kind) in kinds {
-        if edited.contains(&scenario) {
-            jobs.entry(last_of_edited.unwrap_or(kind)).or_default().insert(scenario);
-        } else if set.has_other_content() {
-            jobs.entry(kind).or_default().insert(scenario);
+    let is_split_by_kind = request.what.is_local && request.events.is_empty();
+    let mut kinds = BTreeMap::new();
+    for case in &cases {
+        let fingerprint = case.scenario.fingerprint();
+        if request.what.takes(&case.guarantee) || of_selected_rules.contains(&fingerprint) {
+            let kind = if is_split_by_kind { kind_of(case) } else { JobKind::Scenarios };
+            kinds.insert(fingerprint, kind);
         }
     }
-    jobs.into_iter()
-        .map(|(kind, scenarios)| Job {
-            kind,
-            events: asked.events.to_vec(),
-            scenarios: Some(scenarios),
-        })
-        .collect()
+    kinds
 }
 
 fn kind_of(case: &Case) -> JobKind {

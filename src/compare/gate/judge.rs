@@ -1,4 +1,7 @@
-//! Compares the results of both versions, and applies what the change accepts.
+//! Compares the results of both versions, and records what got better or worse.
+//!
+//! It also applies the `accept` entries of the config file. An entry counts only in the change that
+//! adds it, so that it cannot hide a later regression.
 
 use super::{
     loss::Loss,
@@ -12,10 +15,7 @@ use super::{
 };
 use crate::{
     config_file::Config,
-    manifest::{
-        Object, Roles, normal,
-        roles::{ContainerId, Redis},
-    },
+    manifest::{Object, Roles, normal, roles::Redis},
     rules::{Category, category},
     scenario::{
         case::Case,
@@ -26,65 +26,121 @@ use crate::{
     survival::{Event, Fate},
     verdicts::{
         Outcome, Reported, Standing, Verdict,
-        change::{Changes, Found, GuaranteeRuns, Turn},
+        change::{Change, Changes, Found, GuaranteeRuns, Turn},
         finding::{Finding, Gap, Severity},
         rule_ids::{WAY_CLOSED, WORKLOAD_NOT_RESTARTED},
+        survival::Survival,
     },
 };
 use std::path::{Path, PathBuf};
 
 /// Turns results into [`Changes`]. It runs nothing.
 pub(super) struct Judge<'j> {
+    /// The config before the change, and after it.
     pub(super) configs: &'j [Config; 2],
     pub(super) asked: &'j Request<'j>,
-    /// The sets that differ.
+    /// All sets that differ between the versions.
     pub(super) all: &'j [Set],
+}
+
+/// The same Redis in both versions.
+struct RedisPair {
+    before: Redis,
+    after: Redis,
 }
 
 impl<'j> Judge<'j> {
     pub(super) fn sets_to_run(&self) -> Vec<&'j Set> {
-        let is_stopped = |set: &Set| {
-            set.losses.iter().any(|loss| {
-                loss.stops_redis
-                    && reason(self.configs, &loss.finding.id, Some(&set.name)).is_none()
-            })
-        };
-        // `--guarantee` names Rules of a system, which its events are not.
-        let is_left_out = |set: &Set| {
-            !self.asked.what.guarantees.is_empty()
-                && set.states.iter().flatten().any(|state| state.form.is_some())
-        };
         self.all
             .iter()
-            .filter(|set| set.needs_run() && !is_stopped(set) && !is_left_out(set))
+            .filter(|set| set.needs_run() && !self.cannot_start(set) && !self.is_deselected(set))
             .collect()
     }
 
-    /// What these results show by themselves.
+    /// Whether the change takes away something that Redis needs to start, and does not accept that.
+    fn cannot_start(&self, set: &Set) -> bool {
+        set.losses
+            .iter()
+            .filter(|loss| loss.stops_redis)
+            .any(|loss| accepted_reason(self.configs, &loss.finding.id, Some(&set.name)).is_none())
+    }
+
+    /// `--guarantee` selects Rules of a system, and so leaves out the sets for the system's events.
+    fn is_deselected(&self, set: &Set) -> bool {
+        let is_for_events_of_system = set.states.iter().flatten().any(|state| state.form.is_some());
+        is_for_events_of_system && !self.asked.what.guarantees.is_empty()
+    }
+
+    /// Judges these results by themselves, apart from those of other jobs and sets.
     pub(super) fn alone(&self, set: &Set, tried: &Tried) -> Changes {
         let mut changes = Changes::default();
         self.add(set, tried, &mut changes);
-        changes.accept(|id, path| reason(self.configs, id, path));
+        changes.accept(|id, path| accepted_reason(self.configs, id, path));
         changes
     }
 
     /// Adds the results of some or all jobs of a set.
     pub(super) fn add(&self, set: &Set, tried: &Tried, changes: &mut Changes) {
         add_remarks(set, &tried.results, changes);
-        compare(set, self.configs, tried.clone(), self.all.iter().any(Set::alters_redis), changes);
+        self.compare(set, tried.clone(), changes);
         if set.rules.is_none() {
             add_uses(set, self.configs, changes);
         }
-        for result in unguarded::results(set, &tried.results[1].scenarios) {
-            if self.configs[0].systems.exemption(&set.name, &result.guarantee).is_none() {
+
+        let [old_config, _] = self.configs;
+        let [_, after, _] = &tried.results;
+        for result in unguarded::results(set, &after.scenarios) {
+            if old_config.systems.exemption(&set.name, &result.guarantee).is_none() {
                 changes.add_unguarded(&set.name, result);
             }
         }
     }
 
-    /// Adds what is untested although all jobs of the set have run.
+    /// Compares the events and the guarantees of both versions, and judges the upgrade.
+    fn compare(&self, set: &Set, tried: Tried, changes: &mut Changes) {
+        let [mut before, mut after, mut upgrade] = tried.results.map(Results::into_verdict);
+        let mut replaced = tried.replaced.into_verdict();
+
+        let pairs = redis_pairs(set);
+        apply_new_names(&mut before, &pairs);
+        for verdict in [&mut after, &mut upgrade] {
+            verdict.accept(|id| accepted_reason(self.configs, id, Some(&set.name)));
+        }
+        let ephemeral = ephemeral_services(set, self.configs, &pairs);
+        for verdict in [&mut before, &mut after, &mut upgrade] {
+            excuse_data_loss(verdict, &ephemeral);
+        }
+        changes.add_events(&set.name, &before, &after);
+
+        if let Some(rules) = &set.rules {
+            let [old_state, new_state] = &set.states;
+            join_jobs(&mut before, old_state.iter().flat_map(State::cases));
+            join_jobs(&mut after, new_state.iter().flat_map(State::cases));
+            rules.align(&mut before, &mut after, &mut replaced);
+        }
+        let new_must_hold = self.new_rules_must_hold(set);
+        changes.add_guarantees(
+            &set.name,
+            &GuaranteeRuns { before: &before, after: &after, replaced: &replaced, new_must_hold },
+        );
+
+        changes.add_upgrade(&set.name, &before, &upgrade);
+        excuse_regressions(&set.name, &ephemeral, changes);
+    }
+
+    /// The first Rules of a system may fail, unless the change may be the cause: it alters a Redis,
+    /// or the files of a built-in system.
+    fn new_rules_must_hold(&self, set: &Set) -> bool {
+        let existed_before = set.states[0].is_some();
+        let may_be_the_cause =
+            self.all.iter().any(Set::alters_redis) || set.edits_undeclared_built_in;
+        set.rules.is_some() && (existed_before || may_be_the_cause)
+    }
+
+    /// Reports the parts of a set that are still untested after all its jobs have run.
     pub(super) fn add_gaps(&self, set: &Set, tried: &Tried, changes: &mut Changes) {
         add_untested_rules(set, &tried.results, self.asked, changes);
+
         let is_only_upgrade =
             set.rules.is_none() && self.asked.events == [Choice::One(Event::Upgrade)];
         if is_only_upgrade && changes.changes.iter().all(|change| change.system != set.name) {
@@ -100,92 +156,94 @@ impl<'j> Judge<'j> {
         let [old, new] = self.configs;
         changes.add_removed_rules();
         changes.add_exemptions(&old.systems, &new.systems);
-        changes.accept(|id, path| reason(self.configs, id, path));
+        changes.accept(|id, path| accepted_reason(self.configs, id, path));
     }
 
-    /// Adds what the files show and no run has reported.
+    /// Adds the losses that only the files show, and a remark on each `accept` entry that is too
+    /// old to count.
     pub(super) fn finish(&self, changes: &mut Changes) {
         for set in self.all {
             add_losses(set, self.configs, changes);
         }
 
         let [old, new] = self.configs;
-        let to_accept: Vec<&str> = changes.to_accept(false).into_iter().map(|(id, _)| id).collect();
-        let stale = new.accept.iter().filter(|entry| {
-            old.accept.contains(entry) && to_accept.contains(&entry.finding.as_str())
-        });
-        let stale: Vec<String> = stale
-            .map(|entry| {
-                format!(
+        let blocking: Vec<&str> = changes.to_accept(false).into_iter().map(|(id, _)| id).collect();
+        let mut remarks = Vec::new();
+        for entry in &new.accept {
+            if old.accept.contains(entry) && blocking.contains(&entry.finding.as_str()) {
+                remarks.push(format!(
                     "{} was accepted for an earlier change; edit its reason to accept it again",
                     entry.finding
-                )
-            })
-            .collect();
-        changes.remarks.extend(stale);
+                ));
+            }
+        }
+        changes.remarks.extend(remarks);
     }
 }
 
-/// Why the change accepts an id for these manifests. An entry that the base already has was written
-/// for an earlier change.
-fn reason([old, new]: &[Config; 2], id: &str, manifests: Option<&str>) -> Option<String> {
-    let covers = |path: &Path| {
-        manifests.is_some_and(|name| {
-            names_of(name, new).iter().any(|name| name.starts_with(normal(path)))
-        })
-    };
-    let mut entries =
-        new.accept.iter().filter(|entry| entry.finding == id && !old.accept.contains(entry));
-    entries.find(|entry| entry.path.as_deref().is_none_or(covers)).map(|entry| entry.reason.clone())
+/// Returns the reason with which the change accepts `id` for this set, or `None` if it does not. An
+/// entry that the base already has was written for an earlier change.
+fn accepted_reason([old, new]: &[Config; 2], id: &str, set_name: Option<&str>) -> Option<String> {
+    new.accept
+        .iter()
+        .filter(|entry| entry.finding == id && !old.accept.contains(entry))
+        .find(|entry| covers_set(entry.path.as_deref(), set_name, new))
+        .map(|entry| entry.reason.clone())
 }
 
-/// A system and its manifests stand for each other in an entry of `accept`.
-fn names_of(set: &str, config: &Config) -> Vec<PathBuf> {
-    let own = normal(set.as_ref());
-    let mut names = vec![own.clone()];
+/// Whether an `accept` entry with this `path` is meant for a set. Without a path it is for all.
+fn covers_set(path: Option<&Path>, set_name: Option<&str>, config: &Config) -> bool {
+    let Some(path) = path else { return true };
+    let Some(set_name) = set_name else { return false };
+    aliases(set_name, config).iter().any(|alias| alias.starts_with(normal(path)))
+}
+
+/// Returns the names by which an `accept` entry can refer to a set. A system and its manifests
+/// stand for each other.
+fn aliases(set_name: &str, config: &Config) -> Vec<PathBuf> {
+    let set_path = normal(set_name.as_ref());
+    let mut aliases = vec![set_path.clone()];
     for (system, source) in &config.systems.sources {
-        let mut paths = source.manifests.iter().map(|path| normal(path));
-        if system == set {
-            names.extend(paths);
-        } else if paths.any(|path| own.starts_with(path)) {
-            names.push(system.into());
+        let mut manifests = source.manifests.iter().map(|path| normal(path));
+        if system == set_name {
+            aliases.extend(manifests);
+        } else if manifests.any(|path| set_path.starts_with(path)) {
+            aliases.push(system.into());
         }
     }
-    names
+    aliases
 }
 
-/// Says which Rules of a system did not run. They block nothing if something else has tested the
+/// Reports which Rules of a system did not run. They block nothing if something else has tested the
 /// changed Redis.
 fn add_untested_rules(
     set: &Set,
     [_, after, _]: &[Results; 3],
-    asked: &Request<'_>,
+    request: &Request<'_>,
     changes: &mut Changes,
 ) {
-    let documents =
-        set.states.iter().flatten().flat_map(|state| &state.rendered.subject.system.documents);
-    let is_selected = documents
-        .flat_map(|document| &document.guarantees)
-        .any(|guarantee| asked.what.takes(&guarantee.id));
-    if !set.has_guarantees() || !is_selected {
+    if !set.has_guarantees() || !has_selected_guarantee(set, request) {
         return;
     }
+
     let name = &set.name;
-    if !asked.events.is_empty()
-        && asked.events.iter().all(|choice| matches!(choice, Choice::One(_)))
-    {
+    let names_single_events = !request.events.is_empty()
+        && request.events.iter().all(|choice| matches!(choice, Choice::One(_)));
+    if names_single_events {
         changes.leave_out(format!(
             "--event leaves out the Rules of {name}, except scenarios with the tag of such an \
              event"
         ));
         return;
     }
+
     match set.rules.as_ref().map_or(0, Rules::draft_count) {
         0 => {}
         1 => changes.remarks.push(format!("{name} has 1 draft, which is not tested")),
         count => changes.remarks.push(format!("{name} has {count} drafts, which are not tested")),
     }
-    let runs_events = set.rules.is_some() && asked.what.guarantees.is_empty();
+
+    let runs_events = set.rules.is_some() && request.what.guarantees.is_empty();
     let has_no_verdict = after
         .scenarios
         .iter()
@@ -197,242 +255,260 @@ fn add_untested_rules(
     }
 }
 
-/// The first Rules of a system may fail, unless the change may be the cause: it `alters_redis`, or
-/// the files of a built-in system.
-fn compare(
-    set: &Set,
-    configs: &[Config; 2],
-    tried: Tried,
-    alters_redis: bool,
-    changes: &mut Changes,
-) {
-    let [mut before, mut after, mut upgrade] = tried.results.map(Results::into_verdict);
-    let mut replaced = tried.replaced.into_verdict();
-    let followed = followed(set);
-    rename(&mut before, &followed);
-    for verdict in [&mut after, &mut upgrade] {
-        verdict.accept(|id| reason(configs, id, Some(&set.name)));
-    }
-    let unpromised = without_volume(set, configs, &followed);
-    [&mut before, &mut after, &mut upgrade]
-        .into_iter()
-        .for_each(|verdict| excuse_losses(verdict, &unpromised));
-    changes.add_events(&set.name, &before, &after);
-    if let Some(rules) = &set.rules {
-        for (verdict, state) in [&mut before, &mut after].into_iter().zip(&set.states) {
-            join_jobs(verdict, state.iter().flat_map(State::cases));
-        }
-        rules.align(&mut before, &mut after, &mut replaced);
-    }
-    let may_be_the_cause = alters_redis || set.edits_undeclared_built_in;
-    let new_must_hold = set.rules.is_some() && (set.states[0].is_some() || may_be_the_cause);
-    changes.add_guarantees(
-        &set.name,
-        &GuaranteeRuns { before: &before, after: &after, replaced: &replaced, new_must_hold },
-    );
-    changes.add_upgrade(&set.name, &before, &upgrade);
-    let fails = |index: &usize| {
-        let finding = &changes.findings[*index].finding;
-        finding.severity > Severity::Warning || category(&finding.id) == Category::Client
-    };
-    for change in changes
-        .changes
-        .iter_mut()
-        .filter(|change| change.system == set.name && unpromised.contains(&change.subject))
-    {
-        if change.turn == Turn::Worse
-            && change.after == Some(Found::Fate(Fate::Loses))
-            && !change.findings.iter().any(fails)
-        {
-            change.turn = Turn::Same;
-        }
-    }
+fn has_selected_guarantee(set: &Set, request: &Request<'_>) -> bool {
+    set.states
+        .iter()
+        .flatten()
+        .flat_map(|state| &state.rendered.subject.system.documents)
+        .flat_map(|document| &document.guarantees)
+        .any(|guarantee| request.what.takes(&guarantee.id))
 }
 
-/// Gives the results of several jobs the order of the features, and finds the guarantees of which
-/// only side checks ran in any job.
-fn join_jobs(verdict: &mut Verdict, all: impl Iterator<Item = Case>) {
-    let mut cases = Vec::new();
+/// Sorts the results of several jobs into the order of the features. Then marks the guarantees of
+/// which only side checks ran, which a single job cannot know.
+fn join_jobs(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
     let mut results = Vec::new();
-    for case in all {
-        for mut result in verdict
+    let mut case_of_each_result = Vec::new();
+    for case in cases {
+        let of_case = verdict
             .scenarios
-            .extract_if(.., |result| is_result_of(result, &case.guarantee, &case.scenario))
-        {
-            result.gap.take_if(|gap| *gap == Gap::OnlySideChecks);
+            .extract_if(.., |result| is_result_of(result, &case.guarantee, &case.scenario));
+        for mut result in of_case {
+            if result.gap == Some(Gap::OnlySideChecks) {
+                result.gap = None;
+            }
             results.push(result);
-            cases.push(case.clone());
+            case_of_each_result.push(case.clone());
         }
     }
-    mark_untried(&cases, &mut results);
+
+    mark_untried(&case_of_each_result, &mut results);
     verdict.scenarios.append(&mut results);
 }
 
-/// Each Redis that both versions have.
-fn followed(set: &Set) -> Vec<[Redis; 2]> {
-    let [Some(old), Some(new)] =
-        set.states.each_ref().map(|state| Some(Roles::of(&state.as_ref()?.needed)))
-    else {
-        return Vec::new();
-    };
-    old.counterparts(&new)
-        .into_iter()
-        .zip(&new.redis)
-        .filter_map(|(index, now)| Some([old.redis[index?].clone(), now.clone()]))
-        .collect()
+/// Returns each Redis that both versions have, even if the change renames it.
+fn redis_pairs(set: &Set) -> Vec<RedisPair> {
+    let [Some(old), Some(new)] = &set.states else { return Vec::new() };
+    let old_roles = Roles::of(&old.needed);
+    let new_roles = Roles::of(&new.needed);
+
+    let mut pairs = Vec::new();
+    for (old_index, after) in old_roles.counterparts(&new_roles).into_iter().zip(new_roles.redis) {
+        if let Some(old_index) = old_index {
+            pairs.push(RedisPair { before: old_roles.redis[old_index].clone(), after });
+        }
+    }
+    pairs
 }
 
-/// Gives each Redis of the base the names that it has after the change.
-fn rename(before: &mut Verdict, followed: &[[Redis; 2]]) {
-    for survival in
-        before.scenarios.iter_mut().filter_map(|scenario| scenario.survival.as_deref_mut())
-    {
-        let is_it = |id: &ContainerId| {
-            id.workload.to_string() == survival.redis && id.name == survival.container
-        };
-        let Some([_, new]) = followed.iter().find(|[old, _]| is_it(&old.server.id)) else {
+/// Gives each Redis in the results of the base the names that it has after the change.
+fn apply_new_names(before: &mut Verdict, pairs: &[RedisPair]) {
+    for scenario in &mut before.scenarios {
+        let Some(survival) = scenario.survival.as_deref_mut() else { continue };
+        let Some(pair) = pairs.iter().find(|pair| is_about(survival, &pair.before)) else {
             continue;
         };
-        let name = new.server.id.workload.to_string();
-        for finding in
-            survival.details.findings.iter_mut().filter(|finding| finding.subject == survival.redis)
-        {
-            finding.subject.clone_from(&name);
+
+        let new_id = &pair.after.server.id;
+        let new_workload = new_id.workload.to_string();
+        for finding in &mut survival.details.findings {
+            if finding.subject == survival.redis {
+                finding.subject.clone_from(&new_workload);
+            }
         }
-        (survival.redis, survival.container) = (name, new.server.id.name.clone());
+        survival.redis = new_workload;
+        survival.container.clone_from(&new_id.name);
     }
 }
 
-/// The Compose services that have no stated use and, in both versions, at most an anonymous volume.
-/// `down` loses their data.
-fn without_volume(set: &Set, configs: &[Config; 2], followed: &[[Redis; 2]]) -> Vec<String> {
-    let is_of_compose = set
-        .states
-        .iter()
-        .flatten()
-        .all(|state| state.needed.objects.iter().any(Object::is_of_compose));
-    let promises_nothing = |redis: &Redis| {
-        !redis.data.volume.outlives_the_pod()
-            && configs.iter().all(|config| config.stated_use(&redis.server.id.workload).is_none())
-    };
-    let all = followed.iter().filter(|both| is_of_compose && both.iter().all(promises_nothing));
-    all.map(|[_, new]| new.server.id.workload.to_string()).collect()
+fn is_about(survival: &Survival, redis: &Redis) -> bool {
+    let id = &redis.server.id;
+    id.workload.to_string() == survival.redis && id.name == survival.container
 }
 
-/// Makes warnings of the errors that only say that these Redis lose data.
-fn excuse_losses(verdict: &mut Verdict, redis: &[String]) {
-    for scenario in verdict
-        .scenarios
-        .iter_mut()
-        .filter(|scenario| scenario.outcome.standing() != Standing::Broken)
-    {
-        let Some(survival) =
-            scenario.survival.as_deref_mut().filter(|survival| redis.contains(&survival.redis))
-        else {
+/// Returns the Compose services that are not expected to keep their data. In both versions they
+/// have no stated use and at most an anonymous volume, so `down` loses their data.
+fn ephemeral_services(set: &Set, configs: &[Config; 2], pairs: &[RedisPair]) -> Vec<String> {
+    if !set.states.iter().flatten().all(is_of_compose) {
+        return Vec::new();
+    }
+    pairs
+        .iter()
+        .filter(|pair| is_ephemeral(&pair.before, configs) && is_ephemeral(&pair.after, configs))
+        .map(|pair| pair.after.server.id.workload.to_string())
+        .collect()
+}
+
+fn is_of_compose(state: &State) -> bool {
+    state.needed.objects.iter().any(Object::is_of_compose)
+}
+
+fn is_ephemeral(redis: &Redis, configs: &[Config; 2]) -> bool {
+    !redis.data.volume.outlives_the_pod()
+        && configs.iter().all(|config| config.stated_use(&redis.server.id.workload).is_none())
+}
+
+/// Passes each scenario of an `ephemeral` service whose errors only say that it loses data. These
+/// errors become warnings.
+fn excuse_data_loss(verdict: &mut Verdict, ephemeral: &[String]) {
+    for scenario in &mut verdict.scenarios {
+        let Some(survival) = scenario.survival.as_deref_mut() else { continue };
+        if scenario.outcome.standing() == Standing::Broken || !ephemeral.contains(&survival.redis) {
             continue;
-        };
-        let is_of_data = |finding: &Finding| {
-            matches!(
-                category(&finding.id),
-                Category::NoVolume | Category::NoAppendOnlyFile | Category::DataLeftBehind
-            )
-        };
-        let mut errors: Vec<&mut Finding> = survival
-            .details
-            .findings
-            .iter_mut()
-            .filter(|one| one.severity > Severity::Warning)
-            .collect();
-        if !errors.is_empty() && errors.iter().all(|finding| is_of_data(finding)) {
-            errors.iter_mut().for_each(|finding| finding.severity = Severity::Warning);
+        }
+
+        let findings = survival.details.findings.iter_mut();
+        let errors: Vec<&mut Finding> =
+            findings.filter(|finding| finding.severity > Severity::Warning).collect();
+        if !errors.is_empty() && errors.iter().all(|error| is_about_persistence(error)) {
+            for error in errors {
+                error.severity = Severity::Warning;
+            }
             scenario.outcome = Outcome::Passed;
         }
     }
 }
 
-/// Adds what the change takes away, unless a run has reported the same.
-fn add_losses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
-    let Some(state) = &set.states[1] else { return };
-    let of_runs = changes.findings.iter().enumerate().filter(|(index, _)| !changes.is_old(*index));
-    let of_runs: Vec<Finding> = of_runs
-        .filter(|(_, one)| normal(one.system.as_ref()) == normal(set.name.as_ref()))
-        .map(|(_, one)| one.finding.clone())
-        .collect();
-    let has_one_redis = followed(set).len() == 1;
-    for Loss { finding, .. } in &set.losses {
-        let says_it = |other: &Finding| {
-            let is_as_severe = other.severity >= finding.severity || other.accepted.is_some();
-            // A client that fails in a run shows what follows from these, unless it may be that of
-            // another Redis.
-            let is_effect = match finding.id.as_str() {
-                WAY_CLOSED => has_one_redis && category(&other.id) == Category::Client,
-                id => id == WORKLOAD_NOT_RESTARTED && other.id == id,
-            };
-            other.has_cause_of(finding) && is_as_severe
-                || is_effect && other.severity == Severity::Error
-        };
-        if !of_runs.iter().any(says_it) {
-            // No run has tried the clients that took this way.
-            changes.is_partial |= finding.id == WAY_CLOSED;
-            let finding = Finding {
-                accepted: reason(configs, &finding.id, Some(&set.name)),
-                ..finding.clone()
-            };
-            let (of_compose, names) = (
-                state.needed.objects.iter().any(Object::is_of_compose),
-                state.applications.names.clone(),
-            );
-            changes.add_loss(Reported {
-                of_compose,
-                names,
-                ..Reported::new(finding, &set.name, None)
-            });
+fn is_about_persistence(finding: &Finding) -> bool {
+    matches!(
+        category(&finding.id),
+        Category::NoVolume | Category::NoAppendOnlyFile | Category::DataLeftBehind
+    )
+}
+
+/// Lost writes of an `ephemeral` service are no regression, unless they come with an error or with
+/// a finding about a client.
+fn excuse_regressions(set_name: &str, ephemeral: &[String], changes: &mut Changes) {
+    for change in &mut changes.changes {
+        let is_excusable = change.system == set_name && ephemeral.contains(&change.subject);
+        let is_new_loss = change.turn == Turn::Worse && loses_writes(change);
+        if !is_excusable || !is_new_loss {
+            continue;
+        }
+
+        let mut findings = change.findings.iter().map(|&index| &changes.findings[index].finding);
+        if !findings.any(is_error_or_about_client) {
+            change.turn = Turn::Same;
         }
     }
 }
 
+fn loses_writes(change: &Change) -> bool {
+    change.after == Some(Found::Fate(Fate::Loses))
+}
+
+fn is_error_or_about_client(finding: &Finding) -> bool {
+    finding.severity > Severity::Warning || category(&finding.id) == Category::Client
+}
+
+/// Adds a finding for each thing that the change takes away, unless a run has reported the same.
+fn add_losses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
+    let Some(state) = &set.states[1] else { return };
+    let from_runs = new_findings(set, changes);
+    let has_one_redis = redis_pairs(set).len() == 1;
+
+    for Loss { finding: loss, .. } in &set.losses {
+        if from_runs.iter().any(|from_run| reports_loss(from_run, loss, has_one_redis)) {
+            continue;
+        }
+
+        // No run has tested the clients that used this way to Redis.
+        if loss.id == WAY_CLOSED {
+            changes.is_partial = true;
+        }
+        let accepted = accepted_reason(configs, &loss.id, Some(&set.name));
+        let finding = Finding { accepted, ..loss.clone() };
+        changes.add_loss(Reported {
+            of_compose: is_of_compose(state),
+            names: state.applications.names.clone(),
+            ..Reported::new(finding, &set.name, None)
+        });
+    }
+}
+
+/// Returns the findings of this set that the base does not have.
+fn new_findings(set: &Set, changes: &Changes) -> Vec<Finding> {
+    let set_path = normal(set.name.as_ref());
+    let mut findings = Vec::new();
+    for (index, reported) in changes.findings.iter().enumerate() {
+        if !changes.is_old(index) && normal(reported.system.as_ref()) == set_path {
+            findings.push(reported.finding.clone());
+        }
+    }
+    findings
+}
+
+/// Whether the finding of a run already reports a predicted `loss`, by its cause or by its effect.
+fn reports_loss(from_run: &Finding, loss: &Finding, has_one_redis: bool) -> bool {
+    let is_as_severe = from_run.severity >= loss.severity || from_run.accepted.is_some();
+    if from_run.has_cause_of(loss) && is_as_severe {
+        return true;
+    }
+
+    // A client that fails in a run shows the effect of these losses, unless it may be the client of
+    // another Redis.
+    let is_effect = match loss.id.as_str() {
+        WAY_CLOSED => has_one_redis && category(&from_run.id) == Category::Client,
+        WORKLOAD_NOT_RESTARTED => from_run.id == loss.id,
+        _ => false,
+    };
+    is_effect && from_run.severity == Severity::Error
+}
+
+/// Passes on the remarks of the runs. A refusal, or a new image that cannot be pulled, leaves the
+/// change undecided.
 fn add_remarks(set: &Set, [before, after, upgrade]: &[Results; 3], changes: &mut Changes) {
     let remarks = if after.scenarios.is_empty() { &upgrade.remarks } else { &after.remarks };
-    changes.undecided.extend(
-        remarks
-            .iter()
-            .filter(|remark| remark.kind == RemarkKind::Refusal)
-            .map(|remark| remark.text.clone()),
-    );
-    for image in set.new_images() {
-        let failed_pull = remarks.iter().find(|remark| matches!(&remark.kind, RemarkKind::FailedPull { image: failed } if failed == image));
-        changes.undecided.extend(
-            failed_pull.map(|remark| format!("the new image was not tested: {}", remark.text)),
-        );
+
+    for refusal in remarks.iter().filter(|remark| remark.kind == RemarkKind::Refusal) {
+        changes.undecided.push(refusal.text.clone());
     }
+    for image in set.new_images() {
+        if let Some(remark) = remarks.iter().find(|remark| is_failed_pull_of(remark, image)) {
+            changes.undecided.push(format!("the new image was not tested: {}", remark.text));
+        }
+    }
+
     for scenario in after.scenarios.iter().chain(&upgrade.scenarios) {
         changes.remarks.extend(scenario.helps().map(str::to_owned));
     }
-    let is_shown = |remark: &&Remark| match remark.kind {
-        RemarkKind::Note => !before.remarks.contains(remark),
-        RemarkKind::StandIn | RemarkKind::FailedPull { .. } => true,
-        RemarkKind::Refusal => false,
-    };
-    changes.remarks.extend(remarks.iter().filter(is_shown).map(|remark| remark.text.clone()));
+    for remark in remarks {
+        let is_shown = match remark.kind {
+            RemarkKind::Note => !before.remarks.contains(remark),
+            RemarkKind::StandIn | RemarkKind::FailedPull { .. } => true,
+            RemarkKind::Refusal => false,
+        };
+        if is_shown {
+            changes.remarks.push(remark.text.clone());
+        }
+    }
 }
 
-/// Says where a use was restated or excuses a loss.
+fn is_failed_pull_of(remark: &Remark, image: &str) -> bool {
+    matches!(&remark.kind, RemarkKind::FailedPull { image: failed } if failed == image)
+}
+
+/// Explains each loss of writes that passes, and lists each use of a Redis that the change states
+/// differently.
 fn add_uses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
     let uses = Uses::of(set, configs);
-    let unpromised = without_volume(set, configs, &followed(set));
-    let excused = changes.turned(&[Turn::Same]).filter(|change| {
-        change.system == set.name && change.after == Some(Found::Fate(Fate::Loses))
-    });
-    let excused = excused.map(|change| {
-        let why = if unpromised.contains(&change.subject) {
+    let ephemeral = ephemeral_services(set, configs, &redis_pairs(set));
+
+    let mut remarks = Vec::new();
+    for change in changes.turned(&[Turn::Same]) {
+        if change.system != set.name || !loses_writes(change) {
+            continue;
+        }
+        let why = if ephemeral.contains(&change.subject) {
             "it had no named volume before either"
         } else {
             "it is a stated cache, or all its clients use it as one"
         };
-        format!("{} loses writes, which passes because {why}", change.subject)
-    });
-    let remarks: Vec<String> = excused.map(|text| changes.worded(&set.name, &text)).collect();
+        let text = format!("{} loses writes, which passes because {why}", change.subject);
+        remarks.push(changes.worded(&set.name, &text));
+    }
     changes.remarks.extend(remarks);
+
     for text in &uses.restated {
         let line = changes.worded(&set.name, text);
         if !changes.changed.contains(&line) {

@@ -1,34 +1,48 @@
-//! Chooses the events on request that a change gives reason to run.
+//! Chooses the optional events that a change gives reason to run.
+//!
+//! Events such as `memory-full` normally run only when the user names them. `gate` also runs such
+//! an event if the change alters a setting that decides its outcome, for example the memory limit.
 
 use super::set::Set;
 use crate::{
-    manifest::{ManifestSet, Roles},
+    manifest::{ManifestSet, Roles, roles::Redis},
     verdicts::survival::Event,
 };
 
 impl Set {
-    /// The events on request for which the change touches a deciding setting.
+    /// Returns the optional events for which the change alters a deciding setting.
     pub(super) fn touched_events(&self) -> Vec<Event> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
-        touched(&old.needed, &new.needed)
+        events_with_changed_settings(&old.needed, &new.needed)
     }
 }
 
-fn touched(old: &ManifestSet, new: &ManifestSet) -> Vec<Event> {
-    let (before, after) = (Roles::of(old), Roles::of(new));
-    let is_touched = |event: &Event| {
-        let decided_by = event.traits().decided_by;
-        after.redis.iter().any(|now| {
-            let same = before
-                .redis
-                .iter()
-                .find(|redis| redis.server.id.workload == now.server.id.workload);
-            let only =
-                before.redis.first().filter(|_| before.redis.len() == 1 && after.redis.len() == 1);
-            same.or(only).is_some_and(|was| decided_by(old, was) != decided_by(new, now))
-        })
-    };
-    Event::ALL.iter().copied().filter(is_touched).collect()
+fn events_with_changed_settings(old: &ManifestSet, new: &ManifestSet) -> Vec<Event> {
+    let old_roles = Roles::of(old);
+    let new_roles = Roles::of(new);
+
+    let mut events = Vec::new();
+    for event in Event::ALL.iter().copied() {
+        let deciding_settings = event.traits().decided_by;
+        for new_redis in &new_roles.redis {
+            if let Some(old_redis) = predecessor(new_redis, &old_roles, &new_roles)
+                && deciding_settings(old, old_redis) != deciding_settings(new, new_redis)
+            {
+                events.push(event);
+                break;
+            }
+        }
+    }
+    events
+}
+
+/// Returns the Redis of the base that becomes `redis`: the one in the same workload, or the only
+/// one if both versions have just one.
+fn predecessor<'r>(redis: &Redis, old_roles: &'r Roles, new_roles: &Roles) -> Option<&'r Redis> {
+    if old_roles.redis.len() == 1 && new_roles.redis.len() == 1 {
+        return old_roles.redis.first();
+    }
+    old_roles.redis.iter().find(|old| old.server.id.workload == redis.server.id.workload)
 }
 
 #[cfg(test)]
@@ -50,6 +64,6 @@ mod tests {
         let old = include_str!("../../../fixtures/survival/control-single/redis.yaml");
         let [old, new] = [old, &old.replace(from, to)]
             .map(|text| ManifestSet::parse(text, "redis.yaml").expect("a set"));
-        assert_eq!(touched(&old, &new), events);
+        assert_eq!(events_with_changed_settings(&old, &new), events);
     }
 }

@@ -1,4 +1,5 @@
-//! Something that the base provides and the change takes away, as the files alone show it.
+//! A finding about something that the base provides and the change takes away, such as a volume.
+//! It is predicted from the manifests alone, without a run.
 
 use crate::{
     manifest::{ObjectKey, Place},
@@ -7,13 +8,15 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Loss {
-    /// An error blocks the change, and an untested one leaves it undecided.
+    /// With the severity `Error` it blocks the change. With `Untested` the change is undecided.
     pub(super) finding: Finding,
-    /// Redis cannot start without it. A run would hide that behind a stand-in.
+    /// Redis cannot start without the lost object. A run would hide that, because it replaces the
+    /// object with a stand-in.
     pub(super) stops_redis: bool,
 }
 
 impl Loss {
+    /// Creates a loss that does not keep Redis from starting. `fix` is the advice to the user.
     pub(super) fn new(
         id: &str,
         severity: Severity,
@@ -24,13 +27,10 @@ impl Loss {
     ) -> Self {
         let finding = Finding {
             title: crate::rules::title(id),
-            ..Finding::warning(id, subject.to_string(), text, Some(place))
-        };
-        let finding = Finding {
             severity,
             basis: Basis::Predicted,
             fix: Some(Fix::advice(fix.to_owned(), true)),
-            ..finding
+            ..Finding::warning(id, subject.to_string(), text, Some(place))
         };
         Self { finding, stops_redis: false }
     }

@@ -1,5 +1,8 @@
 //! Runs the manifests as they were before a change and as they are after it, and reports what got
 //! worse.
+//!
+//! The version before the change is called the base. [`compare`] copies both versions out of git,
+//! renders the deployments that the change may touch, and runs `verify` on those that differ.
 
 mod applications;
 mod budget;
@@ -45,8 +48,13 @@ mod values;
 mod version;
 
 use crate::{
-    compare::versions::Repository, config_file, manifest::normal, report::Compared,
-    scenario::problem::Problem, targets::local::node::Scratch, verdicts::change::Changes,
+    compare::versions::{Repository, VersionError},
+    config_file::{self, Config},
+    manifest::normal,
+    report::Compared,
+    scenario::problem::Problem,
+    targets::local::node::Scratch,
+    verdicts::change::Changes,
 };
 use anyhow::Context as _;
 pub(crate) use request::Request;
@@ -58,124 +66,149 @@ use std::{
 };
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
-use version::Version;
+use version::{BASE, CHANGE, Version};
 
-/// What is compared, by the commits' names.
-struct Ends {
+/// How many characters of a commit id the report shows.
+const SHORT_ID_LENGTH: usize = 9;
+
+/// The git ids of the two commits or trees that are compared.
+struct ComparedCommits {
     base: String,
     head: String,
 }
 
-/// Fills in what the change does.
+/// Compares the base with the change, and writes the result into `compared`.
 pub(crate) fn compare(
-    mut asked: Request<'_>,
+    mut request: Request<'_>,
     runtime: &Runtime,
     cancel: &CancellationToken,
     compared: &mut Compared,
 ) -> Result<(), Problem> {
-    if asked.what.reads_standard_input() {
+    if request.what.reads_standard_input() {
         return Err(Problem::usage(
             "gate takes both versions of the manifests from git; name their path instead of `-`",
         ));
     }
-    let here = asked.here;
+
+    let here = request.here;
     let repository = Repository::of(here).map_err(anyhow::Error::from)?;
-    let ends = ends(&asked, &repository, compared)?;
-    let changed = repository.changed(&ends.base, &ends.head).map_err(anyhow::Error::from)?;
-    // Without a name the whole repository is meant, wherever the user stands.
-    if !asked.what.names_given().is_empty() || asked.config.is_some() {
+    let commits = resolve_commits(&request, &repository, compared).map_err(anyhow::Error::from)?;
+    let changed = repository.changed(&commits.base, &commits.head).map_err(anyhow::Error::from)?;
+
+    // Without a name the whole repository is compared, whatever the current folder is.
+    if !request.what.names_given().is_empty() || request.config.is_some() {
         compared.folder.clone_from(&repository.below);
     }
-    // Each version has its own copy of every file of the repository, however the user names it.
-    let in_version = |path: &Path| {
-        let whole = normal(&here.join(path));
-        let is_meant_from_here =
-            path.is_relative() && (compared.folder == repository.below || !whole.exists());
-        match whole.strip_prefix(&repository.top) {
-            Ok(below) if !is_meant_from_here => compared
-                .folder
-                .iter()
-                .map(|_| Path::new(".."))
-                .chain([below, ".".as_ref()])
-                .collect::<PathBuf>()
-                .components()
-                .collect(),
-            Err(_) if whole.exists() => whole,
-            _ => path.to_owned(),
-        }
-    };
-    (asked.what, asked.config) =
-        (asked.what.with_paths(in_version), asked.config.as_deref().map(in_version));
+    let in_version = |path: &Path| path_in_version(path, here, &repository, &compared.folder);
+    request.what = request.what.with_paths(in_version);
+    request.config = request.config.as_deref().map(in_version);
     if changed.is_empty() {
         return Ok(());
     }
+
     let scratch = Scratch::create().context("there is no temporary folder")?;
     let folder = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
-    let version = |side, id| {
-        Version::write(&repository, id, side, &folder, &compared.folder, &asked.what.trust)
-            .map_err(anyhow::Error::from)
-    };
-    let (before, after) = thread::scope(|scope| {
-        let (base, head) = (scope.spawn(|| version(0, &ends.base)), version(1, &ends.head));
-        (base.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), head)
-    });
-    let versions = [before?, after?];
+    let versions = write_versions(&request, &repository, &commits, &folder, &compared.folder)
+        .map_err(anyhow::Error::from)?;
+
+    let changes = &mut compared.changes;
     let config_files = repository.files_named(config_file::FILE).map_err(anyhow::Error::from)?;
-    let unused =
-        configs::choose(&mut asked, &versions, &config_files, &changed, &mut compared.changes);
-    test(&mut asked, runtime, cancel, versions, &changed, &unused, &mut compared.changes)
+    let unused = configs::choose(&mut request, &versions, &config_files, &changed, changes);
+    test_versions(&mut request, runtime, cancel, versions, &changed, &unused, changes)
 }
 
-/// The commits, and in the report their names as a reader knows them.
-fn ends(
-    asked: &Request<'_>,
+/// Finds the commits to compare, and writes their readable names into the report.
+fn resolve_commits(
+    request: &Request<'_>,
     repository: &Repository,
     compared: &mut Compared,
-) -> Result<Ends, Problem> {
-    if asked.staged && asked.base == "HEAD" && repository.is_new() {
+) -> Result<ComparedCommits, VersionError> {
+    if request.staged && request.base == "HEAD" && repository.is_new() {
         compared.base = "nothing: this is the first commit".into();
         compared.head = "what is staged".into();
-        let [base, head] =
-            [repository.nothing(), repository.staged()].map(|id| id.map_err(anyhow::Error::from));
-        return Ok(Ends { base: base?, head: head? });
+        let base = repository.nothing();
+        let head = repository.staged();
+        return Ok(ComparedCommits { base: base?, head: head? });
     }
-    let named = repository.commit(asked.base).map_err(anyhow::Error::from)?;
-    let commit = repository.commit("HEAD").map_err(anyhow::Error::from)?;
-    let short = |id: &str| id.chars().take(9).collect::<String>();
-    // What others have done to the base since is no part of this change.
-    let fork = repository.fork(&named, &commit);
-    if fork.is_none() {
+
+    let named_base = repository.commit(request.base)?;
+    let head = repository.commit("HEAD")?;
+
+    // Commits that were added to the base after the fork point are no part of this change.
+    let fork_point = repository.fork(&named_base, &head);
+    if fork_point.is_none() {
         let remedy =
             "get the whole history: `git fetch --unshallow`, or `fetch-depth: 0` in GitHub Actions";
         compared.changes.undecided.push(format!(
             "this clone does not show where the change left {}; {remedy}",
-            asked.base
+            request.base
         ));
     }
-    let base = fork.unwrap_or(named);
-    compared.base = format!("{} ({})", asked.base, short(&base));
-    if asked.staged {
+    let base = fork_point.unwrap_or(named_base);
+    compared.base = format!("{} ({})", request.base, short_id(&base));
+
+    if request.staged {
         compared.head = "what is staged".into();
-        return Ok(Ends { base, head: repository.staged().map_err(anyhow::Error::from)? });
+        return Ok(ComparedCommits { base, head: repository.staged()? });
     }
-    let uncommitted = repository.uncommitted().map_err(anyhow::Error::from)?;
+
+    let uncommitted = repository.uncommitted()?;
     if uncommitted > 0 {
-        let files = if uncommitted == 1 {
-            "1 file has".to_owned()
-        } else {
-            format!("{uncommitted} files have")
-        };
-        compared
-            .changes
-            .remarks
-            .push(format!("{files} changes that are not committed and were not tested"));
+        compared.changes.remarks.push(uncommitted_remark(uncommitted));
     }
-    compared.head = format!("HEAD ({})", short(&commit));
-    Ok(Ends { base, head: commit })
+    compared.head = format!("HEAD ({})", short_id(&head));
+    Ok(ComparedCommits { base, head })
 }
 
-fn test(
-    asked: &mut Request<'_>,
+fn short_id(id: &str) -> String {
+    id.chars().take(SHORT_ID_LENGTH).collect()
+}
+
+fn uncommitted_remark(count: usize) -> String {
+    let files = if count == 1 { "1 file has".to_owned() } else { format!("{count} files have") };
+    format!("{files} changes that are not committed and were not tested")
+}
+
+/// Rewrites a path of the command line so that each version finds its own copy of the file,
+/// however the user named it.
+///
+/// `here` is the user's current folder. `subfolder` is the folder of the repository from which the
+/// versions resolve their paths.
+fn path_in_version(path: &Path, here: &Path, repository: &Repository, subfolder: &Path) -> PathBuf {
+    let absolute = normal(&here.join(path));
+    let Ok(from_top) = absolute.strip_prefix(&repository.top) else {
+        return if absolute.exists() { absolute } else { path.to_owned() };
+    };
+    if path.is_relative() && (subfolder == repository.below || !absolute.exists()) {
+        return path.to_owned();
+    }
+
+    let up_to_top = subfolder.iter().map(|_| Path::new(".."));
+    let from_subfolder: PathBuf = up_to_top.chain([from_top, Path::new(".")]).collect();
+    from_subfolder.components().collect()
+}
+
+/// Writes both versions into `scratch`, in parallel.
+fn write_versions(
+    request: &Request<'_>,
+    repository: &Repository,
+    commits: &ComparedCommits,
+    scratch: &Path,
+    subfolder: &Path,
+) -> Result<[Version; 2], VersionError> {
+    let trust = &request.what.trust;
+    let write = |side, id: &str| Version::write(repository, id, side, scratch, subfolder, trust);
+    thread::scope(|scope| {
+        let base_thread = scope.spawn(|| write(BASE, &commits.base));
+        let change = write(CHANGE, &commits.head);
+        let base = base_thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok([base?, change?])
+    })
+}
+
+/// Renders both versions, runs the sets that differ, and adds the results to `changes`.
+fn test_versions(
+    request: &mut Request<'_>,
     runtime: &Runtime,
     cancel: &CancellationToken,
     mut versions: [Version; 2],
@@ -183,35 +216,32 @@ fn test(
     unused: &configs::Unused,
     changes: &mut Changes,
 ) -> Result<(), Problem> {
-    let mut configs = configs::read(asked, &versions, unused, changes)?;
-    configs::backdate_built_ins(asked, &versions, &mut configs)?;
-    applications::choose(asked, &configs, changes)?;
-    if asked.what.names.is_empty() && !asked.what.guarantees.is_empty() {
-        let mut names = BTreeSet::new();
-        for (config, version) in configs.iter().zip(&versions) {
-            names.extend(systems::with_guarantees(&asked.what, config, version)?);
-        }
-        asked.what.names = Vec::from_iter(names);
+    let mut configs = configs::read(request, &versions, unused, changes)?;
+    configs::backdate_built_ins(request, &versions, &mut configs)?;
+    applications::choose(request, &configs, changes)?;
+    select_systems_by_guarantee(request, &configs, &versions)?;
+
+    let request = &*request;
+    systems::refuse_examples(request, &configs, &versions[CHANGE])?;
+    if !request.trust_change {
+        untrusted::confine(&mut versions, request, &configs[BASE], request.variables, changes)?;
     }
-    let asked = &*asked;
-    systems::refuse_examples(asked, &configs, &versions[1])?;
-    if !asked.trust_change {
-        untrusted::confine(&mut versions, asked, &configs[0], asked.variables, changes)?;
-    }
-    let rendering = Box::pin(sets::sets(asked, &mut versions, changed, changes));
-    let mut sets = runtime
-        .block_on(cancel.run_until_cancelled(rendering))
-        .ok_or_else(Problem::interrupted)??;
+
+    let rendering = Box::pin(sets::sets(request, &mut versions, changed, changes));
+    let rendered = runtime.block_on(cancel.run_until_cancelled(rendering));
+    let Some(rendered) = rendered else { return Err(Problem::interrupted()) };
+    let mut sets = rendered?;
+
     // So far, only a broken base makes the comparison partial.
     if changes.is_partial {
         repaired::check_features(&versions, changed, &sets, changes);
     }
     untrusted::hold_back_programs(&mut versions, changed, &mut sets, changes)?;
-    let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
+    sets.retain(Set::differs);
     unused.report(&versions, changed, &sets, changes);
 
-    let runs = tried::Runs::new(&versions, &configs, asked);
-    let ended = runtime.block_on(Box::pin(schedule::test(&runs, &sets, cancel, changes)));
+    let runs = tried::Runs::new(&versions, &configs, request);
+    let outcome = runtime.block_on(Box::pin(schedule::test(&runs, &sets, cancel, changes)));
     runs.cache.save();
 
     for set in &sets {
@@ -219,5 +249,23 @@ fn test(
     }
     changes.remarks.sort();
     changes.remarks.dedup();
-    ended
+    outcome
+}
+
+/// If the user gave `--guarantee` and no name, selects the systems that have those guarantees.
+fn select_systems_by_guarantee(
+    request: &mut Request<'_>,
+    configs: &[Config; 2],
+    versions: &[Version; 2],
+) -> Result<(), Problem> {
+    if !request.what.names.is_empty() || request.what.guarantees.is_empty() {
+        return Ok(());
+    }
+
+    let mut names = BTreeSet::new();
+    for (config, version) in configs.iter().zip(versions) {
+        names.extend(systems::with_guarantees(&request.what, config, version)?);
+    }
+    request.what.names = Vec::from_iter(names);
+    Ok(())
 }

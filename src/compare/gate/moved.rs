@@ -1,113 +1,186 @@
-//! Pairs the sets that a change removes with those that it adds, because a moved set still has its
-//! data.
+//! Pairs the sets that a change removes with those that it adds.
+//!
+//! A deployment whose files only moved still has its data, so it must be tested as an upgrade and
+//! not as a removal and a new installation.
 
-use super::{set::Set, side::Side};
+use super::{
+    set::Set,
+    side::Side,
+    version::{BASE, CHANGE},
+};
 use crate::manifest::inventory::Kind;
-use std::path::Path;
+use std::{cmp::Reverse, path::Path};
 
-/// How alike a removed and an added set are: by folder name, by content, by the names of their
-/// Redis. Higher is better.
-fn likeness(gone: &Set, new: &Set, base: &Path) -> Option<[bool; 3]> {
-    // Files that stay where they were, and that nothing applies any more, have not moved.
-    let is_left_behind = || gone.applies_others && new.is_unpaired && base.join(&new.name).exists();
-    if !gone.exists(0) || gone.exists(1) || new.exists(0) || !new.exists(1) || is_left_behind() {
-        return None;
+/// How alike a removed and an added set are. An earlier field outweighs the later ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct MoveLikeness {
+    same_folder_name: bool,
+    same_content: bool,
+    same_redis_names: bool,
+}
+
+/// A removed set that may have become an added one. Both are indices into the list of sets.
+#[derive(Clone, Copy)]
+struct PossibleMove {
+    from: usize,
+    to: usize,
+    likeness: MoveLikeness,
+}
+
+impl PossibleMove {
+    fn shares_a_set_with(self, other: Self) -> bool {
+        self.from == other.from || self.to == other.to
     }
-    let same_name = Path::new(&gone.name).file_name() == Path::new(&new.name).file_name();
-    Some([same_name, content(gone, 0) == content(new, 1), subjects(gone, 0) == subjects(new, 1)])
-        .filter(|signs| signs.contains(&true))
+
+    /// Whether the `other` move is just as likely, excludes this one, and compares other content.
+    fn is_rivalled_by(self, other: Self, sets: &[Set]) -> bool {
+        if self.likeness != other.likeness || !self.shares_a_set_with(other) {
+            return false;
+        }
+        fingerprints(&sets[self.from], BASE) != fingerprints(&sets[other.from], BASE)
+            || fingerprints(&sets[self.to], CHANGE) != fingerprints(&sets[other.to], CHANGE)
+    }
 }
 
-fn content(set: &Set, side: usize) -> Vec<&String> {
-    set.contents()[side]
-        .into_iter()
-        .chain(set.gaps[side].iter().map(|gap| &gap.fingerprint))
-        .collect()
-}
-
-fn subjects(set: &Set, side: usize) -> Vec<&String> {
-    set.states[side]
-        .iter()
-        .flat_map(|state| &state.redis)
-        .chain(set.gaps[side].iter().map(|gap| &gap.subject))
-        .collect()
-}
-
-/// Merges each pair, the most alike first. If a guess between equally alike pairs could change the
-/// result, `undecided` says so.
-pub(super) fn paired(mut sets: Vec<Set>, base: &Path, undecided: &mut Vec<String>) -> Vec<Set> {
-    let indices = || 0..sets.len();
-    let mut pairs: Vec<_> = indices()
-        .flat_map(|gone| indices().map(move |new| (gone, new)))
-        .filter_map(|(gone, new)| Some((likeness(&sets[gone], &sets[new], base)?, gone, new)))
-        .collect();
-    pairs.sort_by_key(|(signs, ..)| std::cmp::Reverse(*signs));
-    while let Some(&(best, gone, new)) = pairs.first() {
-        let content = |set: usize, side: usize| content(&sets[set], side);
-        let is_rival = |&&(signs, from, to): &&([bool; 3], usize, usize)| {
-            signs == best
-                && (from == gone || to == new)
-                && (content(from, 0), content(to, 1)) != (content(gone, 0), content(new, 1))
-        };
-        if let Some((_, from, to)) = pairs.iter().find(is_rival) {
-            let [gone, new, from, to] = [gone, new, *from, *to].map(|set| &sets[set].name);
+/// Merges each removed set into the added set that it became, the most alike first.
+///
+/// If a guess between equally alike pairs could change the result, `undecided` gets a message.
+pub(super) fn paired(
+    mut sets: Vec<Set>,
+    base_folder: &Path,
+    undecided: &mut Vec<String>,
+) -> Vec<Set> {
+    let mut moves = possible_moves(&sets, base_folder);
+    while let Some(&best) = moves.first() {
+        if let Some(rival) = moves.iter().find(|other| best.is_rivalled_by(**other, &sets)) {
             undecided.push(format!(
-                "cannot decide whether {gone} became {new} or {from} became {to}; move each in a \
-                 separate change"
+                "cannot decide whether {} became {} or {} became {}; move each in a separate \
+                 change",
+                sets[best.from].name,
+                sets[best.to].name,
+                sets[rival.from].name,
+                sets[rival.to].name
             ));
         }
-        (sets[new].states[0], sets[new].names[0]) =
-            (sets[gone].states[0].take(), sets[gone].names[0].take());
-        sets[new].gaps[0] = std::mem::take(&mut sets[gone].gaps[0]);
-        pairs.retain(|(_, from, to)| *from != gone && *to != new);
+
+        sets[best.to].states[BASE] = sets[best.from].states[BASE].take();
+        sets[best.to].names[BASE] = sets[best.from].names[BASE].take();
+        sets[best.to].gaps[BASE] = std::mem::take(&mut sets[best.from].gaps[BASE]);
+        moves.retain(|other| !best.shares_a_set_with(*other));
     }
-    sets.retain(|set| set.exists(0) || set.exists(1));
+
+    sets.retain(|set| set.exists(BASE) || set.exists(CHANGE));
     sets
 }
 
-/// Each new kustomization, with each old one that it builds on and that nothing built on before.
-pub(super) fn first_overlays([before, after]: &[Side<'_>; 2]) -> Vec<(String, String)> {
-    let builds_on = |side: &Side<'_>, top: &str, base: &str| {
-        top != base
-            && side
-                .inputs
-                .get(base)
-                .is_some_and(|base| base.files.is_subset(&side.inputs[top].files))
-    };
-    let [old, new] = [before, after].map(|side| {
-        let all = side
-            .survey
-            .candidates
-            .iter()
-            .filter(|(_, one)| one.kind == Kind::Kustomization && one.stands_alone());
-        all.map(|(name, _)| name.as_str()).collect::<Vec<_>>()
-    });
-    let mut all = Vec::new();
-    for overlay in new.into_iter().filter(|name| !before.inputs.contains_key(*name)) {
-        for &base in &old {
-            if builds_on(after, overlay, base)
-                && !old.iter().any(|other| builds_on(before, other, base))
-            {
-                all.push((overlay.to_owned(), base.to_owned()));
+/// Returns every pair of a removed and an added set that are alike, the most alike first.
+fn possible_moves(sets: &[Set], base_folder: &Path) -> Vec<PossibleMove> {
+    let mut moves = Vec::new();
+    for (from, removed) in sets.iter().enumerate() {
+        for (to, added) in sets.iter().enumerate() {
+            if let Some(likeness) = likeness_of(removed, added, base_folder) {
+                moves.push(PossibleMove { from, to, likeness });
             }
         }
     }
-    all
+    moves.sort_by_key(|possible| Reverse(possible.likeness));
+    moves
 }
 
-/// A first overlay with a Redis of the same namespace and name is applied over the data of its
-/// base.
-pub(super) fn pair_overlays(sets: &mut [Set], sides: &[Side<'_>; 2]) {
-    for (overlay, base) in first_overlays(sides) {
-        let found = [overlay, base]
-            .map(|name| sets.iter().position(|set| set.name == name.trim_start_matches("./")));
-        let [Some(overlay), Some(base)] = found else { continue };
-        let ([None, Some(new)], Some(old)) = (&sets[overlay].states, &sets[base].states[0]) else {
+/// Returns `None` if `removed` cannot have become `added`, or if they have nothing in common.
+fn likeness_of(removed: &Set, added: &Set, base_folder: &Path) -> Option<MoveLikeness> {
+    let is_removed = removed.exists(BASE) && !removed.exists(CHANGE);
+    let is_added = !added.exists(BASE) && added.exists(CHANGE);
+    if !is_removed || !is_added {
+        return None;
+    }
+
+    // Files that stay where they were, and that nothing applies any more, have not moved.
+    if removed.applies_others && added.is_unpaired && base_folder.join(&added.name).exists() {
+        return None;
+    }
+
+    let same_folder_name =
+        Path::new(&removed.name).file_name() == Path::new(&added.name).file_name();
+    let same_content = fingerprints(removed, BASE) == fingerprints(added, CHANGE);
+    let same_redis_names = redis_names(removed, BASE) == redis_names(added, CHANGE);
+    if same_folder_name || same_content || same_redis_names {
+        Some(MoveLikeness { same_folder_name, same_content, same_redis_names })
+    } else {
+        None
+    }
+}
+
+/// Returns the digests of a set's content in one version, including the parts that cannot run.
+fn fingerprints(set: &Set, side: usize) -> Vec<&String> {
+    let of_gaps = set.gaps[side].iter().map(|gap| &gap.fingerprint);
+    set.contents()[side].into_iter().chain(of_gaps).collect()
+}
+
+/// Returns the Redis workloads of a set in one version, and the names of the parts that cannot run.
+fn redis_names(set: &Set, side: usize) -> Vec<&String> {
+    let of_gaps = set.gaps[side].iter().map(|gap| &gap.subject);
+    set.states[side].iter().flat_map(|state| &state.redis).chain(of_gaps).collect()
+}
+
+/// A new kustomization that builds on an old one, on which nothing was built before.
+pub(super) struct FirstOverlay {
+    overlay: String,
+    /// The name of the old kustomization.
+    pub(super) base: String,
+}
+
+/// Finds the kustomizations that get their first overlay in this change.
+pub(super) fn first_overlays([before, after]: &[Side<'_>; 2]) -> Vec<FirstOverlay> {
+    let old = kustomizations(before);
+    let mut overlays = Vec::new();
+    for overlay in kustomizations(after) {
+        if before.inputs.contains_key(overlay) {
             continue;
-        };
-        if !old.redis.is_disjoint(&new.redis) {
-            let old = old.clone();
-            sets[overlay].put(0, Some(old));
+        }
+
+        for &base in &old {
+            let had_overlay = || old.iter().any(|other| builds_on(before, other, base));
+            if builds_on(after, overlay, base) && !had_overlay() {
+                overlays.push(FirstOverlay { overlay: overlay.to_owned(), base: base.to_owned() });
+            }
         }
     }
+    overlays
+}
+
+/// Returns the names of the kustomizations that are deployments by themselves.
+fn kustomizations<'s>(side: &'s Side<'_>) -> Vec<&'s str> {
+    side.survey
+        .candidates
+        .iter()
+        .filter(|(_, candidate)| candidate.kind == Kind::Kustomization && candidate.stands_alone())
+        .map(|(name, _)| name.as_str())
+        .collect()
+}
+
+/// Whether the `overlay` reads all files of the `base`.
+fn builds_on(side: &Side<'_>, overlay: &str, base: &str) -> bool {
+    let Some(base_inputs) = side.inputs.get(base) else { return false };
+    overlay != base && base_inputs.files.is_subset(&side.inputs[overlay].files)
+}
+
+/// Treats each first overlay as an upgrade of its base, if both have a Redis of the same namespace
+/// and name. Such an overlay is applied over the data of the base.
+pub(super) fn pair_overlays(sets: &mut [Set], sides: &[Side<'_>; 2]) {
+    for names in first_overlays(sides) {
+        let Some(overlay) = position_of(sets, &names.overlay) else { continue };
+        let Some(base) = position_of(sets, &names.base) else { continue };
+        let [None, Some(new)] = &sets[overlay].states else { continue };
+        let Some(old) = &sets[base].states[BASE] else { continue };
+
+        if !old.redis.is_disjoint(&new.redis) {
+            let old = old.clone();
+            sets[overlay].put(BASE, Some(old));
+        }
+    }
+}
+
+fn position_of(sets: &[Set], name: &str) -> Option<usize> {
+    sets.iter().position(|set| set.name == name.trim_start_matches("./"))
 }

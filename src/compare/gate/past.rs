@@ -1,5 +1,6 @@
-//! Verdicts that are known already: of the same manifests, programs and images. The state after one
-//! change is that before the next.
+//! Caches verdicts on disk, keyed by the manifests, programs and images that produced them.
+//!
+//! The version after one change is the base of the next, so the next `gate` need not run it again.
 
 use super::{digest::digest, state::State, version::Version};
 use crate::{
@@ -26,61 +27,70 @@ use std::{
 
 /// Raised when results change their meaning, so that those of two engines are never compared.
 const ENGINE: u32 = 3;
-/// So many are kept.
-const MOST: usize = 500;
+/// The number of verdicts that the cache keeps.
+const MAX_VERDICTS: usize = 500;
 
-/// The new verdicts of a comparison, by their keys.
+/// The verdicts that this comparison will add to the cache, each with its key.
 #[derive(Default)]
 pub(super) struct VerdictCache(RefCell<Vec<(String, Results)>>);
 
 impl VerdictCache {
-    /// The verdict of an earlier comparison.
+    /// Returns the verdict of an earlier comparison, or `None` if the cache has no readable one.
     pub(super) fn read(key: &str) -> Option<Results> {
-        serde_json::from_slice(&fs::read(file(&machine(), key).ok()?).ok()?).ok()
+        let file = cache_file(&machine_key(), key).ok()?;
+        let json = fs::read(file).ok()?;
+        serde_json::from_slice(&json).ok()
     }
 
-    /// Takes a verdict, unless the next run may say more.
+    /// Queues a verdict for [`Self::save`], unless another run may give a more complete one.
     pub(super) fn add(&self, key: String, verdict: &Results) {
         let has_failed_pull = verdict
             .remarks
             .iter()
             .any(|remark| matches!(remark.kind, RemarkKind::FailedPull { .. }));
         let may_get_image = has_failed_pull && !is_without_registries();
-        if !verdict.scenarios.is_empty() && verdict.scenarios.iter().all(is_final) && !may_get_image
-        {
+        let is_complete = !verdict.scenarios.is_empty() && verdict.scenarios.iter().all(is_final);
+        if is_complete && !may_get_image {
             self.0.borrow_mut().push((key, verdict.clone()));
         }
     }
 
+    /// Writes the queued verdicts to disk.
+    ///
     /// Call it after the last run: each pull changes the images of the machine, and with them the
-    /// names of the files.
+    /// names of the cache files.
     pub(super) fn save(&self) {
         let verdicts = self.0.take();
-        // Without them the next comparison takes longer, and that is all.
+        // A failure only makes the next comparison slower.
         if !verdicts.is_empty()
-            && let Err(error) = write(&verdicts).and_then(|()| shrink())
+            && let Err(error) = write_verdicts(&verdicts).and_then(|()| evict_oldest())
         {
             tracing::debug!(%error, "verdicts are not kept");
         }
     }
 }
 
-/// Docker's images. A run prefers them to those of our cache, which learns of a new build only in
+/// Looks up the ids of Docker's images, for use in cache keys.
+///
+/// A run prefers these images to those of our image cache, which learns of a new build only during
 /// that run.
 pub(super) struct DockerImages {
     docker: Option<Docker>,
-    /// Docker is asked once for each name.
+    /// The id of each image name, so that Docker is asked only once. `None` if it has no such
+    /// image.
     ids: RefCell<BTreeMap<String, Option<String>>>,
 }
 
 impl DockerImages {
     pub(super) fn find() -> Self {
-        let docker =
-            which::which("docker").ok().filter(|_| !is_without_registries()).map(Docker::by);
+        let docker = match which::which("docker") {
+            Ok(program) if !is_without_registries() => Some(Docker::by(program)),
+            _ => None,
+        };
         Self { docker, ids: RefCell::default() }
     }
 
-    /// The ids of those that a run of this state may start.
+    /// Returns the name and id of each Docker image that a run of this deployment may start.
     pub(super) fn of(&self, state: &State) -> BTreeSet<(String, String)> {
         let mut ids = self.of_set(&state.needed);
         if state.has_guarantees || state.rendered.subject.runs_applications() {
@@ -93,22 +103,25 @@ impl DockerImages {
     }
 
     fn of_set(&self, set: &ManifestSet) -> BTreeSet<(String, String)> {
-        let mut found = BTreeSet::new();
-        let Some(docker) = &self.docker else { return found };
+        let mut ids = BTreeSet::new();
+        let Some(docker) = &self.docker else { return ids };
+
         let mut known = self.ids.borrow_mut();
         for container in set.workloads().flat_map(|workload| workload.containers()) {
             let image = container.json["image"].as_str().unwrap_or_default();
             let name = BuiltImage::of(image).map_or_else(|| image.to_owned(), |built| built.name());
             if let Some(id) = known.entry(name.clone()).or_insert_with(|| docker.id_of(&name)) {
-                found.insert((name, id.clone()));
+                ids.insert((name, id.clone()));
             }
         }
-        found
+        ids
     }
 }
 
-/// Changes with the programs under `images:`. One of the repository counts with its folder, which
-/// it sees in its pod.
+/// Returns a digest of the programs under `images:` in the config file.
+///
+/// A program in the repository counts with its whole folder, because it sees that folder in its
+/// pod.
 pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file: &Path) -> String {
     let mut installed = Vec::new();
     let mut contents = Vec::new();
@@ -119,34 +132,37 @@ pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file
         } else {
             normal(&program.under(version.root()))
         };
+
         let is_in_repository =
             path.starts_with(&version.top) || path.starts_with(&version.top_of_base);
-        let Some(folder) = path.parent().filter(|_| is_in_repository) else {
-            installed.push(identity(&path));
-            continue;
-        };
-
-        // The copy of the config file names the folders of this run.
-        let mut files = files_below(folder, version.root());
-        files.retain(|file| {
-            !file.is_symlink() && file.is_file() && file.file_name() != config_file.file_name()
-        });
-        files.sort();
-        contents.extend(
-            files.iter().map(|file| digest((file.strip_prefix(folder).ok(), fs::read(file).ok()))),
-        );
+        if is_in_repository && let Some(folder) = path.parent() {
+            contents.extend(digests_of_files(folder, version, config_file));
+        } else {
+            installed.push(size_and_mtime(&path));
+        }
     }
     digest((installed, contents))
 }
 
+/// Returns a digest of the relative path and the content of each regular file below a folder.
+fn digests_of_files(folder: &Path, version: &Version, config_file: &Path) -> Vec<String> {
+    let mut files = files_below(folder, version.root());
+    files.retain(|file| !file.is_symlink() && file.is_file());
+    // The copy of the config file names the temporary folders of this run.
+    files.retain(|file| file.file_name() != config_file.file_name());
+    files.sort();
+    files.iter().map(|file| digest((file.strip_prefix(folder).ok(), fs::read(file).ok()))).collect()
+}
+
 /// Whether the `other` version has each bad result of this verdict too.
 ///
-/// A race may have decided one that a single run shows. In the cache, it would excuse a real one in
-/// the next change.
+/// A bad result that only one run shows may come from a race. In the cache, it would excuse a real
+/// regression in the next change.
 pub(super) fn is_confirmed_by(verdict: &Results, other: &Results) -> bool {
     bad_results(verdict).is_subset(&bad_results(other))
 }
 
+/// A failed scenario, or an event in which Redis did not keep its data.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct BadResult<'r> {
     guarantee: &'r str,
@@ -158,26 +174,24 @@ struct BadResult<'r> {
 }
 
 fn bad_results(verdict: &Results) -> BTreeSet<BadResult<'_>> {
-    let mut all = BTreeSet::new();
+    let mut bad = BTreeSet::new();
     for result in &verdict.scenarios {
         let fate = result.survival.as_ref().map(|survival| survival.fate);
-        if matches!(result.outcome, Outcome::Failed { .. })
-            || fate.is_some_and(|fate| fate != Fate::Keeps)
-        {
-            let redis = result.survival.as_ref().map(|survival| survival.redis.as_str());
-            let errors = result.errors().map(|error| error.id.as_str()).collect();
-            all.insert(BadResult {
+        let has_failed = matches!(result.outcome, Outcome::Failed { .. });
+        if has_failed || fate.is_some_and(|fate| fate != Fate::Keeps) {
+            bad.insert(BadResult {
                 guarantee: &result.guarantee,
                 scenario: &result.scenario,
-                redis,
+                redis: result.survival.as_ref().map(|survival| survival.redis.as_str()),
                 fate,
-                errors,
+                errors: result.errors().map(|error| error.id.as_str()).collect(),
             });
         }
     }
-    all
+    bad
 }
 
+/// Whether the scenario has an outcome that is worth caching.
 fn is_final(scenario: &ScenarioResult) -> bool {
     let is_tried =
         scenario.survival.as_ref().is_none_or(|survival| survival.fate != Fate::NotTried);
@@ -190,64 +204,73 @@ fn is_final(scenario: &ScenarioResult) -> bool {
     }
 }
 
-/// The programs and images that decide a verdict.
-fn machine() -> impl Hash {
-    let programs =
-        [env::current_exe().ok(), which::which("redis-server").ok()].map(|path| identity(&path?));
+/// Returns the part of each cache key that stands for the programs and images of this machine.
+fn machine_key() -> impl Hash {
+    let paths = [env::current_exe().ok(), which::which("redis-server").ok()];
+    let programs = paths.map(|path| size_and_mtime(&path?));
     let tools = PROGRAMS.map(|name| which::which(name).is_ok());
-    (ENGINE, crate::base::build::VERSION, programs, tools, images())
+    (ENGINE, crate::base::build::VERSION, programs, tools, cached_images())
 }
 
-/// What changes when another version of the program is installed. The archive of a CI cache keeps
-/// only whole seconds.
-fn identity(path: &Path) -> Option<(u64, i64)> {
-    let about = fs::metadata(path).ok()?;
-    Some((about.len(), about.mtime()))
+/// Returns the size and modification time of a program, which change when another version is
+/// installed. The time is in whole seconds, because the archive of a CI cache keeps no more.
+fn size_and_mtime(path: &Path) -> Option<(u64, i64)> {
+    let metadata = fs::metadata(path).ok()?;
+    Some((metadata.len(), metadata.mtime()))
 }
 
-/// What each image of the cache is now; those of this machine run if no registry may be asked.
-fn images() -> Option<Vec<(String, String)>> {
+/// Returns the reference and digest of each image in the image cache.
+///
+/// Returns `None` if the cache cannot be read, or if no registry may be asked: then the programs of
+/// this machine run instead.
+fn cached_images() -> Option<Vec<(String, String)>> {
     if is_without_registries() {
         return None;
     }
-    let cached = Store::open(&cache().ok()?).ok()?.list().ok()?;
+
+    let store = Store::open(&cache().ok()?).ok()?;
+    let cached = store.list().ok()?;
     let mut images: Vec<_> =
         cached.into_iter().map(|image| (image.reference, image.digest)).collect();
     images.sort();
     Some(images)
 }
 
-fn folder() -> io::Result<PathBuf> {
+fn cache_folder() -> io::Result<PathBuf> {
     Ok(cache()?.with_file_name("verdicts"))
 }
 
-fn file(machine: &impl Hash, key: &str) -> io::Result<PathBuf> {
-    Ok(folder()?.join(format!("{}.json", digest((machine, key)))))
+fn cache_file(machine: &impl Hash, key: &str) -> io::Result<PathBuf> {
+    Ok(cache_folder()?.join(format!("{}.json", digest((machine, key)))))
 }
 
-fn write(verdicts: &[(String, Results)]) -> io::Result<()> {
-    let folder = folder()?;
+fn write_verdicts(verdicts: &[(String, Results)]) -> io::Result<()> {
+    let folder = cache_folder()?;
     fs::create_dir_all(&folder)?;
 
-    let machine = machine();
+    let machine = machine_key();
     for (key, verdict) in verdicts {
         let unfinished = tempfile::NamedTempFile::new_in(&folder)?;
         fs::write(&unfinished, serde_json::to_vec(verdict)?)?;
-        unfinished.persist(file(&machine, key)?)?;
+        unfinished.persist(cache_file(&machine, key)?)?;
     }
     Ok(())
 }
 
-/// Removes those that were written first.
-fn shrink() -> io::Result<()> {
-    let mut all: Vec<(SystemTime, PathBuf)> = Vec::new();
-    for entry in fs::read_dir(folder()?)? {
+/// Removes the oldest cache files until at most [`MAX_VERDICTS`] remain.
+fn evict_oldest() -> io::Result<()> {
+    let mut files: Vec<(SystemTime, PathBuf)> = Vec::new();
+    for entry in fs::read_dir(cache_folder()?)? {
         let entry = entry?;
-        all.push((entry.metadata()?.modified()?, entry.path()));
+        files.push((entry.metadata()?.modified()?, entry.path()));
     }
-    all.sort();
-    let surplus = all.len().saturating_sub(MOST);
-    all.into_iter().take(surplus).try_for_each(|(_, path)| fs::remove_file(path))
+    files.sort();
+
+    let surplus = files.len().saturating_sub(MAX_VERDICTS);
+    for (_, path) in files.into_iter().take(surplus) {
+        fs::remove_file(path)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

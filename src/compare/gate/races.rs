@@ -1,4 +1,6 @@
-//! Runs both versions again if only results that may be races block the change.
+//! Repeats the regressions that a race may have caused, and withdraws those that do not recur.
+//!
+//! This happens only if no other regression blocks the change. Each repeat runs both versions.
 
 use super::{
     jobs::{Job, JobKind},
@@ -7,6 +9,7 @@ use super::{
     set::Set,
     state::State,
     tried::{JobRun, Runs, Tried},
+    version::{BASE, CHANGE},
 };
 use crate::{
     scenario::{case::Case, problem::Problem, selection::Choice},
@@ -23,7 +26,8 @@ use std::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// A fair coin on both sides looks worse three times in a row once in 64 changes.
+/// How often a job is repeated. A scenario that passes half the time in both versions then looks
+/// worse three times in a row in only one of 64 changes.
 const REPEATS: usize = 2;
 
 /// A regression that timing may have decided.
@@ -31,18 +35,19 @@ struct Suspect<'s> {
     set: &'s Set,
     /// Its index in [`Changes::changes`].
     index: usize,
-    /// Each can show it again by itself. The quickest of those that held before comes first.
+    /// The jobs that can each reproduce the regression. The quickest of those that passed in the
+    /// base comes first.
     jobs: Vec<TimedJob>,
 }
 
 struct TimedJob {
     job: Job,
-    /// How long it took on the changed manifests.
+    /// How long the job took on the changed manifests.
     took: Duration,
 }
 
-/// Withdraws the regressions that do not repeat, quickest first. One that repeats decides the exit
-/// code, so it ends the search.
+/// Withdraws the regressions that do not repeat, quickest first. The first one that repeats decides
+/// the exit code, so the search ends there.
 pub(super) async fn repeat(
     runs: &Runs<'_>,
     judge: &Judge<'_>,
@@ -50,7 +55,7 @@ pub(super) async fn repeat(
     cancel: &CancellationToken,
     changes: &mut Changes,
 ) -> Result<(), Problem> {
-    let suspects = suspects(results, changes);
+    let suspects = find_suspects(results, changes);
     if suspects.len() < changes.turned(&[Turn::Worse]).count() {
         return Ok(());
     }
@@ -79,7 +84,7 @@ pub(super) async fn repeat(
     Ok(())
 }
 
-/// What each repeat of the job shows by itself.
+/// Runs the repeats of a job concurrently, and judges each one separately.
 async fn run_again(
     runs: &Runs<'_>,
     judge: &Judge<'_>,
@@ -92,36 +97,41 @@ async fn run_again(
         .map(|_| JobRun { runs, set, job, stop, is_repeat: true, on_scenario: &|_, _| {} }.run());
 
     // Every run is awaited, so that it can clean up.
-    let mut ended = join_all(repeats).await;
-    ended.sort_by_key(|result| result.as_ref().is_err_and(Problem::is_interrupt));
-    ended.into_iter().map(|tried| Ok(judge.alone(set, &tried?))).collect()
+    let mut outcomes = join_all(repeats).await;
+    // A run that fails interrupts the others, so its error comes first.
+    outcomes.sort_by_key(|outcome| outcome.as_ref().is_err_and(Problem::is_interrupt));
+    outcomes.into_iter().map(|set_results| Ok(judge.alone(set, &set_results?))).collect()
 }
 
-fn suspects<'s>(results: &[(&'s Set, Tried)], changes: &Changes) -> Vec<Suspect<'s>> {
-    let mut all = Vec::new();
-    for (set, tried) in results {
-        for index in possible_races(set, tried, changes) {
+/// Returns the regressions that may be races, the quickest to repeat first.
+fn find_suspects<'s>(results: &[(&'s Set, Tried)], changes: &Changes) -> Vec<Suspect<'s>> {
+    let mut suspects = Vec::new();
+    for (set, set_results) in results {
+        for index in possible_races(set, set_results, changes) {
             let change = &changes.changes[index];
             let jobs = match &set.rules {
-                Some(rules) => jobs_of_guarantee(set, rules, tried, &change.subject),
-                None => Vec::from_iter(job_of_event(tried, change)),
+                Some(rules) => jobs_of_guarantee(set, rules, set_results, &change.subject),
+                None => Vec::from_iter(job_of_event(set_results, change)),
             };
-            all.push(Suspect { set, index, jobs });
+            suspects.push(Suspect { set, index, jobs });
         }
     }
-    all.sort_by_key(|suspect| suspect.jobs.first().map(|first| first.took));
-    all
+
+    suspects.sort_by_key(|suspect| suspect.jobs.first().map(|first| first.took));
+    suspects
 }
 
-/// The guarantees and the events of a system are two sets of one name.
-fn possible_races(set: &Set, tried: &Tried, changes: &Changes) -> Vec<usize> {
-    let is_single =
-        |subject: &str| set.states[1].as_ref().is_none_or(|state| state.is_single(Some(subject)));
+/// Returns the indices in [`Changes::changes`] of the regressions of this set that may be races.
+fn possible_races(set: &Set, set_results: &Tried, changes: &Changes) -> Vec<usize> {
+    let after = set.states[CHANGE].as_ref();
+    let is_single = |subject: &str| after.is_none_or(|state| state.is_single(Some(subject)));
     let mut races = changes.possible_races(&set.name, is_single);
+
+    // The guarantees and the events of a system are two sets with the same name.
     races.retain(|index| {
         let change = &changes.changes[*index];
         if change.is_of_guarantee() {
-            set.has_guarantees() && !fails_on_files(set, tried, &change.subject)
+            set.has_guarantees() && !fails_on_files(set, set_results, &change.subject)
         } else {
             set.rules.is_none()
         }
@@ -129,18 +139,20 @@ fn possible_races(set: &Set, tried: &Tried, changes: &Changes) -> Vec<usize> {
     races
 }
 
-/// Whether a scenario of the guarantee that starts nothing held before and is violated.
-fn fails_on_files(set: &Set, tried: &Tried, guarantee: &str) -> bool {
-    let held = scenarios_where(set, tried, 0, |_, result| result.outcome == Outcome::Passed);
-    let violated = scenarios_where(set, tried, 1, |case, result| {
+/// Whether the change violates a scenario of the guarantee that only reads files and that passed
+/// in the base.
+fn fails_on_files(set: &Set, set_results: &Tried, guarantee: &str) -> bool {
+    let passed = passed_in_base(set, set_results);
+    let violated = scenarios_where(set, set_results, CHANGE, |case, result| {
         case.guarantee == guarantee
             && result.outcome.standing() == Standing::Violated
             && case.reads_only_files()
     });
-    violated.keys().any(|scenario| held.contains_key(scenario))
+    violated.keys().any(|scenario| passed.contains_key(scenario))
 }
 
-fn job_of_event(tried: &Tried, change: &Change) -> Option<TimedJob> {
+/// Returns the job that repeats an event, or `None` if the regression is not that of an event.
+fn job_of_event(set_results: &Tried, change: &Change) -> Option<TimedJob> {
     let event = Event::from_words(&change.what)?;
     let mut events = vec![Choice::One(event)];
     // An upgrade is compared with a rollout of the base.
@@ -148,37 +160,48 @@ fn job_of_event(tried: &Tried, change: &Change) -> Option<TimedJob> {
         events.push(Choice::One(Event::Rollout));
     }
 
-    let results = tried.results[1..].iter().flat_map(|results| &results.scenarios);
+    // These are the results of the change and of the upgrade.
+    let results = set_results.results[CHANGE..].iter().flat_map(|results| &results.scenarios);
     let of_event = results
         .filter(|result| result.survival.as_ref().is_some_and(|survival| survival.event == event));
     let took = of_event.map(|result| result.took).max().unwrap_or_default();
     Some(TimedJob { job: Job { kind: JobKind::Events, events, scenarios: None }, took })
 }
 
-/// One job for each scenario that may have made the guarantee worse.
-fn jobs_of_guarantee(set: &Set, rules: &Rules, tried: &Tried, guarantee: &str) -> Vec<TimedJob> {
-    let own = rules.scenarios_of(&[guarantee.to_owned()]);
-    // What the target cannot do shows nothing. A scenario with a cause passed only without a
-    // crashing container.
-    let mut suspects = scenarios_where(set, tried, 1, |_, result| match result.outcome {
-        Outcome::Passed => result.cause.is_some(),
-        Outcome::Unsupported { .. } => false,
-        _ => true,
-    });
-    suspects.retain(|scenario, _| own.contains(scenario));
+/// Returns one job for each scenario that may have made the guarantee worse.
+fn jobs_of_guarantee(
+    set: &Set,
+    rules: &Rules,
+    set_results: &Tried,
+    guarantee: &str,
+) -> Vec<TimedJob> {
+    let of_guarantee = rules.scenarios_of(&[guarantee.to_owned()]);
+    let mut suspects = scenarios_where(set, set_results, CHANGE, |_, result| may_be_worse(result));
+    suspects.retain(|scenario, _| of_guarantee.contains(scenario));
 
     // An edited Rule can be judged only with both versions of all its scenarios.
     if rules.changed_ids().iter().any(|id| id == guarantee) {
-        return vec![job_of_scenarios(own, suspects.into_values().max().unwrap_or_default())];
+        let longest = suspects.into_values().max().unwrap_or_default();
+        return vec![job_of_scenarios(of_guarantee, longest)];
     }
 
-    let held = scenarios_where(set, tried, 0, |_, result| result.outcome == Outcome::Passed);
+    let passed = passed_in_base(set, set_results);
     let mut suspects = Vec::from_iter(suspects);
-    suspects.sort_by_key(|(scenario, took)| (!held.contains_key(scenario), *took));
+    suspects.sort_by_key(|(scenario, took)| (!passed.contains_key(scenario), *took));
     suspects
         .into_iter()
         .map(|(scenario, took)| job_of_scenarios(BTreeSet::from([scenario]), took))
         .collect()
+}
+
+fn may_be_worse(result: &ScenarioResult) -> bool {
+    match result.outcome {
+        // A scenario with a cause passed only without a crashing container.
+        Outcome::Passed => result.cause.is_some(),
+        // A scenario that the target cannot run shows nothing.
+        Outcome::Unsupported { .. } => false,
+        _ => true,
+    }
 }
 
 fn job_of_scenarios(scenarios: BTreeSet<String>, took: Duration) -> TimedJob {
@@ -188,16 +211,21 @@ fn job_of_scenarios(scenarios: BTreeSet<String>, took: Duration) -> TimedJob {
     }
 }
 
-/// By their fingerprints, the times of the scenarios that have such a result in one version.
+fn passed_in_base(set: &Set, set_results: &Tried) -> BTreeMap<String, Duration> {
+    scenarios_where(set, set_results, BASE, |_, result| result.outcome == Outcome::Passed)
+}
+
+/// Returns the fingerprint and the duration of each scenario whose result in one version meets the
+/// condition.
 fn scenarios_where(
     set: &Set,
-    tried: &Tried,
+    set_results: &Tried,
     side: usize,
     condition: impl Fn(&Case, &ScenarioResult) -> bool,
 ) -> BTreeMap<String, Duration> {
     let mut scenarios = BTreeMap::new();
     for case in set.states[side].iter().flat_map(State::cases) {
-        let mut results = tried.results[side]
+        let mut results = set_results.results[side]
             .scenarios
             .iter()
             .filter(|result| is_result_of(result, &case.guarantee, &case.scenario));

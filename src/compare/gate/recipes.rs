@@ -1,4 +1,7 @@
 //! Splits the file of a task runner, such as a `Makefile`, into the parts that its targets run.
+//!
+//! This shows which files a shell step such as `make restore` may use. The parsing is rough, and
+//! serves `make`, `just`, Task and `package.json` alike.
 
 use super::shell_words;
 use crate::base::glob::Glob;
@@ -10,7 +13,7 @@ const DEFAULT: &str = "default";
 /// The keys of a Taskfile that count for each task.
 const SHARED_KEYS: [&str; 4] = ["vars", "env", "dotenv", "includes"];
 
-/// The programs that read a file of these names, which are in lower case.
+/// The programs of each task runner, and the lower-case names of the files that they read.
 const RUNNERS: [(&[&str], &[&str]); 4] = [
     (&["make"], &["makefile", "gnumakefile"]),
     (&["just"], &["justfile", ".justfile"]),
@@ -21,9 +24,10 @@ const RUNNERS: [(&[&str], &[&str]); 4] = [
 /// Options of the runners that take a value.
 const OPTIONS_WITH_VALUE: [&str; 8] =
     ["-C", "-f", "-d", "-t", "--directory", "--file", "--dir", "--prefix"];
-/// Variables that count without a reference.
+/// Variables that affect every target, even if none refers to them.
 const IMPLICIT_VARIABLES: [&str; 3] = ["SHELL", "PATH", "MAKEFLAGS"];
 
+/// `NAME = …`, `NAME := …` and the like. Group 1 is an optional `export`, group 2 the name.
 static ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"^(export\s+)?([\w.]+)\s*[:?+!]*=").expect("a constant expression")
 });
@@ -35,7 +39,7 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
 /// A target, or a variable under the name `=NAME`.
 #[derive(Default)]
 pub(super) struct Recipe {
-    /// Empty if it runs for any target.
+    /// The names of the recipe. Empty if it runs for any target.
     targets: Vec<String>,
     /// The words that may be other targets, and the variables that it uses.
     pub(super) prerequisites: Vec<String>,
@@ -43,35 +47,39 @@ pub(super) struct Recipe {
 }
 
 impl Recipe {
-    pub(super) fn runs_for(&self, asked: &BTreeSet<String>) -> bool {
-        self.targets.is_empty() || self.targets.iter().any(|target| is_asked(target, asked))
+    /// Whether the recipe may run if a command asks for these targets.
+    pub(super) fn runs_for(&self, requested: &BTreeSet<String>) -> bool {
+        self.targets.is_empty() || self.targets.iter().any(|target| is_requested(target, requested))
     }
 }
 
-fn is_asked(target: &str, asked: &BTreeSet<String>) -> bool {
-    // npm also runs `prerestore` and `postrestore`.
-    let of_hook = target.strip_prefix("pre").or(target.strip_prefix("post"));
-    if target.contains(['%', '$'])
-        || asked.contains(target)
-        || of_hook.is_some_and(|target| asked.contains(target))
-    {
+fn is_requested(target: &str, requested: &BTreeSet<String>) -> bool {
+    // A pattern rule, or a name with a variable, may match anything.
+    if target.contains(['%', '$']) || requested.contains(target) {
         return true;
     }
+
+    // npm also runs `prerestore` and `postrestore`.
+    let hooked = target.strip_prefix("pre").or(target.strip_prefix("post"));
+    if hooked.is_some_and(|hooked| requested.contains(hooked)) {
+        return true;
+    }
+
+    requested.iter().any(|word| selects_target(word, target))
+}
+
+/// Whether a word names the target with a namespace, or matches it with a `*`.
+fn selects_target(word: &str, target: &str) -> bool {
     // A Taskfile that is included as `db` has the task `db:restore`.
-    let is_included = asked
-        .iter()
-        .any(|word| word.strip_suffix(target).is_some_and(|start| start.ends_with(':')));
-    is_included
-        || asked
-            .iter()
-            .filter(|word| word.contains('*'))
-            .any(|pattern| Glob::stars(pattern).matches(target))
+    let is_namespaced = word.strip_suffix(target).is_some_and(|start| start.ends_with(':'));
+    is_namespaced || (word.contains('*') && Glob::stars(word).matches(target))
 }
 
 fn name_in_lower_case(file: &Path) -> String {
     file.file_name().unwrap_or_default().to_string_lossy().to_lowercase()
 }
 
+/// Returns the programs that read this file by default, such as `make` for a `Makefile`.
 pub(super) fn runners_of(file: &Path) -> &'static [&'static str] {
     let name = name_in_lower_case(file);
     RUNNERS
@@ -80,64 +88,93 @@ pub(super) fn runners_of(file: &Path) -> &'static [&'static str] {
         .map_or(&[], |(runners, _)| runners)
 }
 
+/// Whether the name is that of a task runner's file, or of a file that one includes.
 pub(super) fn has_recipes(file: &Path) -> bool {
     let name = name_in_lower_case(file);
     let is_included = name.starts_with("makefile.")
         || name.starts_with("taskfile.")
-        || file.extension().is_some_and(|end| end == "mk");
+        || file.extension().is_some_and(|extension| extension == "mk");
     is_included || !runners_of(file).is_empty()
 }
 
-/// The words that may be targets, if the command starts a task runner.
+/// Returns the words that may be targets. Empty unless the command starts a task runner.
 pub(super) fn targets_of_command(words: &[&str]) -> Vec<String> {
     let is_runner = |word: &&str| RUNNERS.iter().any(|(runners, _)| runners.contains(word));
     let Some(start) = words.iter().position(is_runner) else { return Vec::new() };
 
     let mut targets = Vec::new();
     for pair in words[start..].windows(2) {
-        let is_value = pair[0].ends_with('=') || OPTIONS_WITH_VALUE.contains(&pair[0]);
-        let is_option = pair[1].starts_with('-') || pair[1].ends_with('=');
-        // A variable after a target is more often its argument.
-        let is_argument = pair[1] == "*" && targets.iter().any(|target| target != "run");
+        let previous = pair[0];
+        let word = pair[1];
+        let is_value = previous.ends_with('=') || OPTIONS_WITH_VALUE.contains(&previous);
+        let is_option = word.starts_with('-') || word.ends_with('=');
+        // A `*` stands for a variable. After a target, that is more often an argument.
+        let is_argument = word == "*" && targets.iter().any(|target| target != "run");
         if !is_value && !is_option && !is_argument {
-            targets.push(pair[1].to_owned());
+            targets.push(word.to_owned());
         }
     }
+
     if targets.is_empty() {
         targets.push(DEFAULT.to_owned());
     }
     targets
 }
 
-/// The first recipe has what counts for every target. A script has only that one.
+/// Splits a file into recipes.
+///
+/// The first recipe holds the text that applies to every target. A plain script has only that one.
 pub(super) fn of_file(file: &Path, text: &str) -> Vec<Recipe> {
     if !has_recipes(file) {
         return vec![Recipe { text: text.to_owned(), ..Recipe::default() }];
     }
 
-    let is_nested =
-        file.extension().is_some_and(|end| end == "json" || end == "yml" || end == "yaml");
+    // In JSON and YAML, a target may begin at any indentation.
+    let is_nested = file
+        .extension()
+        .is_some_and(|extension| extension == "json" || extension == "yml" || extension == "yaml");
+    let has_default = is_nested || text.contains(".DEFAULT_GOAL");
     let lines: Vec<&str> = text
         .lines()
         .filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
         .collect();
+    let mut recipes = parse_recipes(&lines, is_nested, has_default);
+
+    if lines.iter().any(|line| exports_all_variables(line)) {
+        recipes[0].prerequisites.push("=*".to_owned());
+    }
+    for recipe in &mut recipes {
+        for reference in REFERENCE.captures_iter(&recipe.text) {
+            recipe.prerequisites.push(format!("={}", &reference[1]));
+        }
+    }
+    recipes
+}
+
+/// Returns the shared recipe, and then one for each variable and target. Unless the file
+/// `has_default` already, its first target becomes the default one.
+fn parse_recipes(lines: &[&str], is_nested: bool, mut has_default: bool) -> Vec<Recipe> {
     let mut recipes = vec![Recipe::default()];
-    let mut has_default = is_nested || text.contains(".DEFAULT_GOAL");
-    for (index, line) in lines.iter().enumerate().filter(|(_, line)| is_nested || indent(line) == 0)
-    {
-        let body = lines[index + 1..].iter().take_while(|next| indent(next) > indent(line));
-        let body: String = body.flat_map(|line| [*line, "\n"]).collect();
-        if let Some(recipe) = variable(line, &body) {
+    for (index, line) in lines.iter().enumerate() {
+        if !is_nested && indent(line) > 0 {
+            continue;
+        }
+
+        let indented = lines[index + 1..].iter().take_while(|next| indent(next) > indent(line));
+        let body: String = indented.flat_map(|line| [*line, "\n"]).collect();
+        if let Some(recipe) = parse_variable(line, &body) {
             recipes.push(recipe);
             continue;
         }
-        match header(line) {
+
+        match split_header(line) {
             // Special targets of `make`, such as `.PHONY`, run nothing.
             Some((targets, _)) if targets.starts_with('.') => {}
             Some((targets, rest)) if !SHARED_KEYS.contains(&targets) => {
-                let mut recipe = target(targets, rest, &body, is_nested);
-                if !std::mem::replace(&mut has_default, true) {
+                let mut recipe = parse_target(targets, rest, &body, is_nested);
+                if !has_default {
                     recipe.targets.push(DEFAULT.to_owned());
+                    has_default = true;
                 }
                 recipes.push(recipe);
             }
@@ -145,57 +182,54 @@ pub(super) fn of_file(file: &Path, text: &str) -> Vec<Recipe> {
             _ => recipes[0].text.extend([*line, "\n", body.as_str()]),
         }
     }
-
-    let exports_all = lines.iter().any(|line| {
-        line.trim() == "export" || line.starts_with(".EXPORT_ALL") || line.starts_with("set export")
-    });
-    if exports_all {
-        recipes[0].prerequisites.push("=*".to_owned());
-    }
-    for recipe in &mut recipes {
-        recipe
-            .prerequisites
-            .extend(REFERENCE.captures_iter(&recipe.text).map(|found| format!("={}", &found[1])));
-    }
     recipes
 }
 
-/// `None` unless the line assigns a variable that counts only where it is used.
-fn variable(line: &str, body: &str) -> Option<Recipe> {
-    let found = ASSIGNMENT.captures(line)?;
-    let name = &found[2];
+fn exports_all_variables(line: &str) -> bool {
+    line.trim() == "export" || line.starts_with(".EXPORT_ALL") || line.starts_with("set export")
+}
+
+/// Parses an assignment. Returns `None` if the line is none, or if the variable affects every
+/// target.
+fn parse_variable(line: &str, body: &str) -> Option<Recipe> {
+    let assignment = ASSIGNMENT.captures(line)?;
+    let name = &assignment[2];
     let text = format!("{line}\n{body}");
     if name == ".DEFAULT_GOAL" {
+        let value = &line[assignment[0].len()..];
         return Some(Recipe {
             targets: vec![DEFAULT.to_owned()],
-            prerequisites: names(&line[found[0].len()..]),
+            prerequisites: target_names(value),
             text,
         });
     }
-    let is_implicit =
-        found.get(1).is_some() || name.starts_with('.') || IMPLICIT_VARIABLES.contains(&name);
-    if is_implicit {
+
+    let is_exported = assignment.get(1).is_some();
+    if is_exported || name.starts_with('.') || IMPLICIT_VARIABLES.contains(&name) {
         return None;
     }
     Some(Recipe { targets: vec![format!("={name}")], prerequisites: Vec::new(), text })
 }
 
-fn target(targets: &str, rest: &str, body: &str, is_nested: bool) -> Recipe {
+/// Parses a target from the two parts of its header and the indented lines below it.
+fn parse_target(targets: &str, rest: &str, body: &str, is_nested: bool) -> Recipe {
     let text = format!("{rest}\n{body}");
     let mut prerequisites = shell_words::commands(if is_nested { &text } else { rest }).concat();
-    prerequisites.retain(|word| !is_nested || word != "*");
-    Recipe { targets: names(targets), prerequisites, text }
+    if is_nested {
+        prerequisites.retain(|word| word != "*");
+    }
+    Recipe { targets: target_names(targets), prerequisites, text }
 }
 
-/// The parts before and after the colon of a line that begins a target.
-fn header(line: &str) -> Option<(&str, &str)> {
+/// Splits the first line of a target at its colon. Returns `None` for any other line.
+fn split_header(line: &str) -> Option<(&str, &str)> {
     if ASSIGNMENT.is_match(line) {
         return None;
     }
     line.split_once("\":").or_else(|| line.split_once(": ")).or_else(|| line.rsplit_once(':'))
 }
 
-fn names(targets: &str) -> Vec<String> {
+fn target_names(targets: &str) -> Vec<String> {
     targets
         .split_whitespace()
         .map(|target| target.trim_matches(['"', '\'', '@', ':']).to_owned())

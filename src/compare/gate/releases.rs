@@ -1,53 +1,99 @@
-//! Renders both versions with the releases that the change can touch. A release whose declaration
-//! and files are equal is not pulled.
+//! Renders both versions with only the releases that the change can affect.
+//!
+//! A release is a chart or a folder that a tool such as Flux or Argo CD applies. One whose
+//! declaration and files are equal in both versions is not pulled, unless a changed object needs
+//! it.
 
 use super::{
     diff::{Diff, differing},
     moved::first_overlays,
     side::Side,
     stock::Stock,
+    version::BASE,
 };
 use crate::{
-    base::root::Under as _,
+    base::root::{Root, Under as _},
     manifest::{
-        Listed, Object, ObjectKey, Roles, has_redis_below, is_built_in, is_policy, mentions_redis,
+        Listed, ManifestSet, Object, ObjectKey, Roles, has_redis_below, inputs::Inputs,
+        is_built_in, is_policy, mentions_redis,
     },
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeSet, fs};
 
-type Names = BTreeSet<String>;
+/// The names of deployments or of releases.
+type NameSet = BTreeSet<String>;
 
+/// A release, with the deployment that declares it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ListedRelease {
+    /// `None` if the release was only read from a file, and not found by rendering.
+    deployment: Option<String>,
+    release: Listed,
+}
+
+/// A release whose declaration is in a folder that another release, its parent, applies.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NestedRelease {
+    name: String,
+    parent: ObjectKey,
+    parent_cluster: String,
+}
+
+/// An object that the change adds, edits or deletes.
+struct ChangedObject {
+    object: Object,
+    /// The object as JSON. Empty if it is only deleted by its tool.
+    text: String,
+    /// Whether a Redis that is rendered already needs the object.
+    is_beside_redis: bool,
+}
+
+/// Renders the deployments that the change may touch, in as many rounds as it takes to find the
+/// releases that matter.
 pub(super) async fn render(sides: &mut [Side<'_>; 2], diff: &Diff) {
-    let mut candidates = &sides[0].touched(&sides[1], diff) | &sides[1].touched(&sides[0], diff);
-    candidates.extend(first_overlays(sides).into_iter().map(|(_, base)| base));
-    // No release has the empty name, and no name at all would select every release.
-    let mut selected = &touched(sides, diff) | &Names::from([String::new()]);
+    let [before, after] = &*sides;
+    let mut candidates = before.touched(after, diff);
+    candidates.extend(after.touched(before, diff));
+    candidates.extend(first_overlays(sides).into_iter().map(|overlay| overlay.base));
+
+    let mut selected = touched_releases(sides, diff);
+    // An empty selection would mean every release, so add a name that no release has.
+    selected.insert(String::new());
     loop {
         render_both(sides, &candidates, &selected).await;
-        // Rendering shows patched and generated declarations.
-        let wanted = touched(sides, diff);
-        if unrendered(sides, &selected).is_disjoint(&wanted) {
+        // Rendering reveals patched and generated declarations.
+        let touched = touched_releases(sides, diff);
+        if unrendered(sides, &selected).is_disjoint(&touched) {
             break;
         }
-        selected.extend(wanted);
+        selected.extend(touched);
     }
-    let neighbours = neighbours(sides, diff, &selected);
-    if !unrendered(sides, &selected).is_disjoint(&neighbours) {
-        render_both(sides, &candidates, &(&selected | &neighbours)).await;
-        // They are for different clusters.
-        if sides.iter().flat_map(Side::releases).any(|(_, releases)| releases.has_clash()) {
-            render_both(sides, &candidates, &selected).await;
-        }
+
+    let neighbours = find_neighbours(sides, diff, &selected);
+    if unrendered(sides, &selected).is_disjoint(&neighbours) {
+        return;
+    }
+    let with_neighbours = &selected | &neighbours;
+    render_both(sides, &candidates, &with_neighbours).await;
+
+    // Releases that clash are meant for different clusters, so the neighbours are dropped again.
+    if sides.iter().flat_map(Side::releases).any(|(_, releases)| releases.has_clash()) {
+        render_both(sides, &candidates, &selected).await;
     }
 }
 
-async fn render_both([before, after]: &mut [Side<'_>; 2], candidates: &Names, releases: &Names) {
+async fn render_both(
+    [before, after]: &mut [Side<'_>; 2],
+    candidates: &NameSet,
+    releases: &NameSet,
+) {
     before.render(candidates, releases).await;
     after.version.trust.admit_as(&before.version.trust);
     after.render(candidates, releases).await;
 }
 
-fn unrendered(sides: &[Side<'_>; 2], selected: &Names) -> Names {
+/// Returns the declared releases that are not selected.
+fn unrendered(sides: &[Side<'_>; 2], selected: &NameSet) -> NameSet {
     let declared =
         sides.iter().flat_map(Side::releases).flat_map(|(_, releases)| &releases.declared);
     declared
@@ -57,169 +103,224 @@ fn unrendered(sides: &[Side<'_>; 2], selected: &Names) -> Names {
         .collect()
 }
 
-/// The releases of each rendered deployment. Those that are only written so far have none; they
-/// save a round of rendering for each level.
-fn listed(side: &Side<'_>) -> BTreeSet<(Option<String>, Listed)> {
-    let rendered = side.releases().flat_map(|(name, releases)| {
-        releases.declared.iter().map(|one| (Some(name.clone()), one.clone()))
-    });
-    rendered.chain(side.graph.releases.iter().map(|one| (None, one.clone()))).collect()
-}
-
-/// The name of each written release, with the declaration and the cluster of each release that
-/// applies it.
-fn nested(side: &mut Side<'_>) -> BTreeSet<(String, ObjectKey, String)> {
-    let (written, mut all): (Vec<Listed>, _) =
-        (side.graph.releases.iter().cloned().collect(), BTreeSet::new());
-    for above in written.iter().filter(|release| release.is_folder) {
-        let files = side.graph.of_release(above).files;
-        let within = written.iter().filter(|release| files.contains(&*release.file));
-        all.extend(within.map(|release| {
-            (release.name.clone(), above.owner.key.clone(), above.owner.cluster.clone())
-        }));
+/// Returns the releases of each rendered deployment, and those that are written in the files. The
+/// latter save one round of rendering for each level of nesting.
+fn list_releases(side: &Side<'_>) -> BTreeSet<ListedRelease> {
+    let mut listed = BTreeSet::new();
+    for (name, releases) in side.releases() {
+        for release in &releases.declared {
+            let deployment = Some(name.clone());
+            listed.insert(ListedRelease { deployment, release: release.clone() });
+        }
     }
-    all
+    for release in &side.graph.releases {
+        listed.insert(ListedRelease { deployment: None, release: release.clone() });
+    }
+    listed
 }
 
-/// The releases whose declarations or files differ, or that another release applies.
-fn touched(sides: &mut [Side<'_>; 2], diff: &Diff) -> Names {
-    let all = sides.each_ref().map(listed);
-    let mut names: Names =
-        all[0].symmetric_difference(&all[1]).map(|(_, release)| release.name.clone()).collect();
-    let (old, new) = (nested(&mut sides[0]), nested(&mut sides[1]));
-    names.extend(old.difference(&new).map(|(name, ..)| name.clone()));
-    for (side, releases) in sides.iter_mut().zip(all) {
-        for (_, release) in releases {
+/// Returns each release that is written in the files, once for each release that applies it.
+fn nested_releases(side: &mut Side<'_>) -> BTreeSet<NestedRelease> {
+    let written: Vec<Listed> = side.graph.releases.iter().cloned().collect();
+    let mut nested = BTreeSet::new();
+    for parent in written.iter().filter(|release| release.is_folder) {
+        let files = side.graph.of_release(parent).files;
+        for release in written.iter().filter(|release| files.contains(&*release.file)) {
+            nested.insert(NestedRelease {
+                name: release.name.clone(),
+                parent: parent.owner.key.clone(),
+                parent_cluster: parent.owner.cluster.clone(),
+            });
+        }
+    }
+    nested
+}
+
+/// Returns the releases whose declarations or files differ, or that lose one of their parents.
+fn touched_releases(sides: &mut [Side<'_>; 2], diff: &Diff) -> NameSet {
+    let [before, after] = sides;
+    let old = list_releases(before);
+    let new = list_releases(after);
+    let mut names: NameSet =
+        old.symmetric_difference(&new).map(|listed| listed.release.name.clone()).collect();
+
+    let old_nested = nested_releases(before);
+    let new_nested = nested_releases(after);
+    names.extend(old_nested.difference(&new_nested).map(|nested| nested.name.clone()));
+
+    for (side, releases) in [(before, old), (after, new)] {
+        for ListedRelease { release, .. } in releases {
             let inputs = side.inputs_of(&release);
-            names.extend(
-                (inputs.may_be_more || inputs.files.iter().any(|file| diff.changes(file)))
-                    .then_some(release.name),
-            );
+            if inputs.may_be_more || inputs.files.iter().any(|file| diff.changes(file)) {
+                names.insert(release.name);
+            }
         }
     }
     names
 }
 
-/// The unchanged releases that show what the changed objects do: the clients of a changed Redis, or
-/// the Redis of a changed client, claim or policy.
-fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Names {
-    let mut names = Names::new();
+/// Returns the unchanged releases that are needed to see the effect of the changed objects: the
+/// clients of a changed Redis, or the Redis of a changed client, claim or policy.
+fn find_neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &NameSet) -> NameSet {
+    let mut names = NameSet::new();
     if unrendered(sides, selected).is_empty() {
         return names;
     }
+
     let mut changed = changed_objects(sides, diff);
-    changed.extend(deleted_holders(sides));
-    for side in sides.iter_mut().filter(|_| !changed.is_empty()) {
-        for (_, release) in listed(side) {
+    changed.extend(deleted_data_holders(sides));
+    if changed.is_empty() {
+        return names;
+    }
+
+    for side in sides {
+        for ListedRelease { release, .. } in list_releases(side) {
             let inputs = side.graph.of_release(&release);
-            let texts: BTreeMap<_, _> = inputs.texts_with_redis(side.version.root()).collect();
-            let has_redis = release.suggests_redis
-                || texts.keys().any(|file| has_redis_below(file, side.version.root()));
-            let names_it = |object: &Object| {
-                texts.values().chain([&release.written]).any(|text| text.contains(object.name()))
-            };
-            // A kustomization that names no Redis may set its namespace.
-            let may_be_in = |object: &Object| {
-                object.kind() == "Namespace"
-                    && inputs.files.iter().any(|file| {
-                        std::fs::read_to_string(file.under(side.version.root()))
-                            .is_ok_and(|text| text.contains(object.name()))
-                    })
-            };
-            let is_neighbour = |Changed { object, text, is_beside_redis }: &Changed| match (
-                is_beside_redis,
-                has_redis,
-            ) {
-                (true, false) => !texts.is_empty() || mentions_redis(&release.written),
-                (false, true) => {
-                    let is_client = (mentions_redis(text) || text.contains("6379"))
-                        && (release.is_folder || text.contains(&release.name));
-                    is_client || is_policy(object) || names_it(object) || may_be_in(object)
-                }
-                _ => false,
-            };
-            names.extend(changed.iter().any(is_neighbour).then(|| release.name.clone()));
+            let texts = ReleaseTexts::read(&release, &inputs, side.version.root());
+            if changed.iter().any(|object| texts.is_neighbour_of(object)) {
+                names.insert(release.name.clone());
+            }
         }
     }
     names
 }
 
-struct Changed {
-    object: Object,
-    text: String,
-    /// A Redis that is rendered already needs it.
-    is_beside_redis: bool,
+/// The files of a release, searched as plain text so that the release need not be rendered.
+struct ReleaseTexts<'r> {
+    release: &'r Listed,
+    inputs: &'r Inputs,
+    root: &'r Root,
+    /// The contents of the files that mention Redis.
+    with_redis: Vec<String>,
+    /// Whether the release seems to have a Redis server.
+    has_redis: bool,
 }
 
-/// The claims and namespaces that their tool deletes, although they may be equal.
-fn deleted_holders(sides: &mut [Side<'_>; 2]) -> Vec<Changed> {
-    let names: Vec<String> = sides[0]
+impl<'r> ReleaseTexts<'r> {
+    fn read(release: &'r Listed, inputs: &'r Inputs, root: &'r Root) -> Self {
+        let files: Vec<_> = inputs.texts_with_redis(root).collect();
+        let has_redis =
+            release.suggests_redis || files.iter().any(|(file, _)| has_redis_below(file, root));
+        let with_redis = files.into_iter().map(|(_, text)| text).collect();
+        Self { release, inputs, root, with_redis, has_redis }
+    }
+
+    fn is_neighbour_of(&self, changed: &ChangedObject) -> bool {
+        if changed.is_beside_redis {
+            !self.has_redis && self.may_have_client()
+        } else {
+            self.has_redis && self.may_be_affected_by(changed)
+        }
+    }
+
+    fn may_have_client(&self) -> bool {
+        !self.with_redis.is_empty() || mentions_redis(&self.release.written)
+    }
+
+    /// Whether the object may be a client of this release's Redis, a policy for it, or something
+    /// that the release refers to.
+    fn may_be_affected_by(&self, changed: &ChangedObject) -> bool {
+        let ChangedObject { object, text, .. } = changed;
+        let uses_redis = mentions_redis(text) || text.contains("6379");
+        if uses_redis && (self.release.is_folder || text.contains(&self.release.name)) {
+            return true;
+        }
+        if is_policy(object) {
+            return true;
+        }
+
+        let mut texts = self.with_redis.iter().chain([&self.release.written]);
+        if texts.any(|text| text.contains(object.name())) {
+            return true;
+        }
+
+        // A kustomization that does not mention Redis may still set its namespace.
+        object.kind() == "Namespace" && self.any_file_contains(object.name())
+    }
+
+    fn any_file_contains(&self, word: &str) -> bool {
+        self.inputs
+            .files
+            .iter()
+            .filter_map(|file| fs::read_to_string(file.under(self.root)).ok())
+            .any(|text| text.contains(word))
+    }
+}
+
+/// Returns the claims and namespaces that their deployment tool deletes. They may be equal in both
+/// versions.
+fn deleted_data_holders(sides: &mut [Side<'_>; 2]) -> Vec<ChangedObject> {
+    let deployments: Vec<String> = sides[BASE]
         .releases()
-        .filter(|(_, all)| !all.declared.is_empty())
+        .filter(|(_, releases)| !releases.declared.is_empty())
         .map(|(name, _)| name.clone())
         .collect();
-    let mut all = Vec::new();
-    for name in &names {
-        let mut stocks = Vec::new();
-        for side in sides.iter_mut() {
-            let rendered =
-                side.rendered.get(name).and_then(|rendered| rendered.as_ref().ok().cloned());
-            stocks.extend(rendered.map(|rendered| Stock::of(side, &rendered)));
+
+    let mut deleted = Vec::new();
+    for name in &deployments {
+        let [old, new] = sides.each_mut().map(|side| applied_by(side, name));
+        let (Some(old), Some(new)) = (old, new) else { continue };
+        for object in old.holders() {
+            if old.removal(&new, object, new.find(&object.key())).is_some() {
+                deleted.push(ChangedObject {
+                    object: object.clone(),
+                    text: String::new(),
+                    is_beside_redis: false,
+                });
+            }
         }
-        let [old, new] = &stocks[..] else { continue };
-        let deleted = old
-            .holders()
-            .filter(|object| old.removal(new, object, new.find(&object.key())).is_some());
-        all.extend(deleted.map(|object| Changed {
-            object: object.clone(),
-            text: String::new(),
-            is_beside_redis: false,
-        }));
     }
-    all
+    deleted
 }
 
-/// Those of the deployments with releases. A folder that names no Redis is not rendered until a
-/// Redis needs it, so its files count too.
-fn changed_objects([before, after]: &[Side<'_>; 2], diff: &Diff) -> Vec<Changed> {
-    let mut all = Vec::new();
+/// Returns the objects that a deployment applies, or `None` if it was not rendered.
+fn applied_by(side: &mut Side<'_>, deployment: &str) -> Option<Stock> {
+    let rendered = side.rendered.get(deployment)?.as_ref().ok()?.clone();
+    Some(Stock::of(side, &rendered))
+}
+
+/// Returns the changed objects of the deployments that declare releases.
+fn changed_objects(sides: &[Side<'_>; 2], diff: &Diff) -> Vec<ChangedObject> {
+    let [before, after] = sides;
+    let mut changed = Vec::new();
     for (name, _) in after.releases().filter(|(_, releases)| !releases.declared.is_empty()) {
-        let [Some(Ok(old)), Some(Ok(new))] = [before, after].map(|side| side.rendered.get(name))
-        else {
-            continue;
-        };
-        let mut needed = BTreeSet::new();
-        for set in [&old.set, &new.set] {
-            let roles = Some(Roles::of(set)).filter(|roles| !roles.redis.is_empty());
-            needed.extend(
-                roles
-                    .iter()
-                    .flat_map(|roles| set.relevant(roles).set.objects)
-                    .map(|object| object.key()),
-            );
+        let Some(Ok(old)) = before.rendered.get(name) else { continue };
+        let Some(Ok(new)) = after.rendered.get(name) else { continue };
+
+        let mut needed = keys_needed_by_redis(&old.set);
+        needed.extend(keys_needed_by_redis(&new.set));
+
+        let mut objects: Vec<&Object> = differing(&old.set.objects, &new.set.objects).collect();
+        // A folder that does not mention Redis is not rendered until a Redis needs it, so the
+        // objects in its files count too.
+        if needed.is_empty() {
+            let rendered = old.set.objects.iter().chain(&new.set.objects);
+            let rendered_files: BTreeSet<_> = rendered.map(|object| &object.place.file).collect();
+            for object in &diff.objects {
+                let file = &object.place.file;
+                let is_input = |side: &Side<'_>| side.inputs[name].files.contains(&**file);
+                if !rendered_files.contains(file) && sides.iter().any(is_input) {
+                    objects.push(object);
+                }
+            }
         }
-        let rendered: BTreeSet<_> = old
-            .set
-            .objects
-            .iter()
-            .chain(&new.set.objects)
-            .map(|object| &object.place.file)
-            .collect();
-        let is_skipped = |object: &&Object| {
-            !rendered.contains(&object.place.file)
-                && [before, after]
-                    .iter()
-                    .any(|side| side.inputs[name].files.contains(&*object.place.file))
-        };
-        let written = diff.objects.iter().filter(is_skipped).filter(|_| needed.is_empty());
-        let objects = differing(&old.set.objects, &new.set.objects)
-            .chain(written)
-            .filter(|object| is_built_in(object.api_version()) || object.is_plugin_policy());
-        all.extend(objects.map(|object| Changed {
-            object: object.clone(),
-            text: object.json.to_string(),
-            is_beside_redis: needed.contains(&object.key()),
-        }));
+
+        objects.retain(|object| is_built_in(object.api_version()) || object.is_plugin_policy());
+        for object in objects {
+            changed.push(ChangedObject {
+                object: object.clone(),
+                text: object.json.to_string(),
+                is_beside_redis: needed.contains(&object.key()),
+            });
+        }
     }
-    all
+    changed
+}
+
+fn keys_needed_by_redis(set: &ManifestSet) -> BTreeSet<ObjectKey> {
+    let roles = Roles::of(set);
+    if roles.redis.is_empty() {
+        return BTreeSet::new();
+    }
+    set.relevant(&roles).set.objects.iter().map(Object::key).collect()
 }

@@ -1,6 +1,15 @@
 //! Recognises a change that only makes unreadable manifests or features readable again.
+//!
+//! A broken base cannot be tested, so the change would stay undecided. A small repair is tested as
+//! a new deployment instead.
 
-use super::{diff::Diff, set::Set, side::Side, systems::is_feature, version::Version};
+use super::{
+    diff::Diff,
+    set::Set,
+    side::Side,
+    systems::is_feature,
+    version::{BASE, CHANGE, Version},
+};
 use crate::{
     manifest::{inventory::Candidate, is_kustomization_file},
     verdicts::change::Changes,
@@ -8,12 +17,13 @@ use crate::{
 use std::{
     collections::BTreeSet,
     fs,
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
-/// A longer edit of a kustomization may do more than the repair, and nothing shows what that does
-/// to the data.
-const MOST_LINES: usize = 3;
+/// The longest edit of a kustomization that counts as a repair. A longer one may do more, and
+/// nothing shows what that does to the data.
+const MAX_REPAIR_LINES: usize = 3;
 
 const REPAIR_ALONE: &str = "repair the base in a change of its own";
 
@@ -24,25 +34,27 @@ pub(super) fn treat_as_new(
     diff: &Diff,
     changes: &mut Changes,
 ) {
-    let mut sources = BTreeSet::new();
+    let mut repaired_sources = BTreeSet::new();
     for set in sets.iter_mut().filter(|set| is_repaired(set, sides, diff)) {
-        set.gaps[0].clear();
-        sources.extend(set.sources.iter().cloned());
+        set.gaps[BASE].clear();
+        repaired_sources.extend(set.sources.iter().cloned());
         changes.leave_out(format!(
             "{} could not be read before the change, so no upgrade was tested",
             set.name
         ));
     }
-    // The parts of a kustomization are deployments of their own only while it fails.
-    sets.retain(|set| {
-        set.exists(1)
-            || !set.is_unpaired
-            || set.sources.is_empty()
-            || !set.sources.is_subset(&sources)
-    });
+
+    sets.retain(|set| !is_part_of_repaired(set, &repaired_sources));
 }
 
-/// The scenarios of a broken base are not known, so its features are compared as text.
+/// Whether the set was a part of a repaired kustomization. The parts count as deployments of their
+/// own only while the kustomization is broken.
+fn is_part_of_repaired(set: &Set, repaired_sources: &BTreeSet<PathBuf>) -> bool {
+    let is_gone = !set.exists(CHANGE) && set.is_unpaired;
+    is_gone && !set.sources.is_empty() && set.sources.is_subset(repaired_sources)
+}
+
+/// Compares the changed feature files as text, because the scenarios of a broken base are unknown.
 pub(super) fn check_features(
     versions: &[Version; 2],
     changed: &[PathBuf],
@@ -55,25 +67,28 @@ pub(super) fn check_features(
             "the scenarios of the base cannot run on the changed Redis; {REPAIR_ALONE}"
         ));
     }
+
+    // The features that the base could read are compared scenario by scenario.
     let [base, change] = versions;
-    let documents = sets
+    let readable: BTreeSet<PathBuf> = sets
         .iter()
-        .flat_map(|set| &set.states[0])
-        .flat_map(|state| &state.rendered.subject.system.documents);
-    let compared: BTreeSet<PathBuf> =
-        documents.filter_map(|document| base.in_repository(&document.path)).collect();
-    let mut remaining: Vec<Heading> =
+        .flat_map(|set| &set.states[BASE])
+        .flat_map(|state| &state.rendered.subject.system.documents)
+        .filter_map(|document| base.in_repository(&document.path))
+        .collect();
+
+    let mut unmatched: Vec<Heading> =
         files.iter().flat_map(|file| Heading::all_in(&change.top.join(file))).collect();
-    for file in files.into_iter().filter(|file| !compared.contains(*file)) {
+    for file in files.into_iter().filter(|file| !readable.contains(*file)) {
         for old in Heading::all_in(&base.top.join(file)) {
-            let by_tags = remaining.iter().position(|new| new.tags == old.tags);
-            match by_tags.or_else(|| remaining.iter().position(|new| new.title == old.title)) {
-                Some(index) => drop(remaining.remove(index)),
-                None => changes.undecided.push(format!(
+            if let Some(index) = old.position_in(&unmatched) {
+                unmatched.remove(index);
+            } else {
+                changes.undecided.push(format!(
                     "{} loses the Rule {}; {REPAIR_ALONE}",
                     file.display(),
                     old.tags
-                )),
+                ));
             }
             changes.remarks.push(format!(
                 "review the edits of {}: the base is broken, so they may not be listed",
@@ -83,7 +98,7 @@ pub(super) fn check_features(
     }
 }
 
-/// The first two lines of a Rule.
+/// The tags and the title of a Gherkin Rule.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Heading {
     tags: String,
@@ -91,7 +106,8 @@ struct Heading {
 }
 
 impl Heading {
-    /// Those of the tagged Rules that are no drafts. A version may lack the file.
+    /// Returns the headings of the tagged Rules in a feature file, without drafts. A missing file
+    /// has none.
     fn all_in(feature: &Path) -> BTreeSet<Self> {
         let bytes = fs::read(feature).unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
@@ -100,62 +116,86 @@ impl Heading {
             .map(str::trim)
             .filter(|line| !line.is_empty() && !line.starts_with('#'))
             .collect();
-        let mut all = BTreeSet::new();
-        for tagged in lines.split_inclusive(|line| !line.starts_with('@')) {
-            let [tags @ .., last] = tagged else { continue };
+
+        let mut headings = BTreeSet::new();
+        // Each group is one line, with the lines of tags above it.
+        for group in lines.split_inclusive(|line| !line.starts_with('@')) {
+            let [tags @ .., line] = group else { continue };
+            let Some(title) = line.strip_prefix("Rule:") else { continue };
             let tags = tags.join(" ");
-            let title =
-                last.strip_prefix("Rule:").filter(|_| !tags.is_empty() && !tags.contains("@draft"));
-            all.extend(title.map(|title| Self { tags, title: title.trim().to_owned() }));
+            if !tags.is_empty() && !tags.contains("@draft") {
+                headings.insert(Self { tags, title: title.trim().to_owned() });
+            }
         }
-        all
+        headings
+    }
+
+    /// Finds the same Rule among `others`, by its tags or else by its title.
+    fn position_in(&self, others: &[Self]) -> Option<usize> {
+        let by_tags = others.iter().position(|other| other.tags == self.tags);
+        by_tags.or_else(|| others.iter().position(|other| other.title == self.title))
     }
 }
 
-/// Whether the change adds one missing file, or edits one place of one file.
+/// Whether the set is unreadable in the base, and the change fixes that by adding one missing file
+/// or by editing one place of one file.
 fn is_repaired(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> bool {
-    let ([None, Some(state)], [gap]) = (&set.states, set.gaps[0].as_slice()) else { return false };
+    let [None, Some(state)] = &set.states else { return false };
+    let [gap] = set.gaps[BASE].as_slice() else { return false };
+
+    // A release or a remote part that cannot be pulled here may well be deployed.
     let paths: Vec<PathBuf> = state.paths.iter().map(PathBuf::from).collect();
-    // What cannot be pulled here may well be deployed.
-    if !gap.subject.is_empty()
-        || Candidate::of_paths(&paths, &sides[0].listing).has_remote_part(&sides[0].listing)
-    {
+    let listing = &sides[BASE].listing;
+    if !gap.subject.is_empty() || Candidate::of_paths(&paths, listing).has_remote_part(listing) {
         return false;
     }
+
     let edited: Vec<&PathBuf> = set.sources.iter().filter(|file| diff.edits(file)).collect();
     let [file] = edited[..] else { return false };
     match sides.each_ref().map(|side| fs::read_to_string(side.version.top.join(file))) {
         [Ok(old), Ok(new)] => {
             corrects_a_typo(&old, &new)
-                || is_kustomization_file(file) && edited_lines(&old, &new) <= MOST_LINES
+                || (is_kustomization_file(file) && edited_lines(&old, &new) <= MAX_REPAIR_LINES)
         }
-        [Err(error), Ok(_)] => error.kind() == std::io::ErrorKind::NotFound,
+        [Err(error), Ok(_)] => error.kind() == ErrorKind::NotFound,
         [_, Err(_)] => false,
     }
 }
 
-/// Whether the texts differ either in punctuation and indentation, or in one word. The repair then
-/// needs the whole edit.
+/// Whether the texts differ either in punctuation and indentation, or in one word. Such an edit
+/// has no room for anything but the repair.
 fn corrects_a_typo(old: &str, new: &str) -> bool {
-    let words = [old, new]
-        .map(|text| text.split(|letter: char| !letter.is_alphanumeric() && letter != '#'));
-    let [old_words, new_words] =
-        words.map(|all| all.filter(|word| !word.is_empty()).collect::<Vec<_>>());
-    let other_words = old_words.iter().zip(&new_words).filter(|(old, new)| old != new).count();
-    let has_same_signs =
-        old.replace(char::is_alphanumeric, "") == new.replace(char::is_alphanumeric, "");
-    old_words.len() == new_words.len() && other_words <= usize::from(has_same_signs)
+    let old_words = words(old);
+    let new_words = words(new);
+    if old_words.len() != new_words.len() {
+        return false;
+    }
+
+    match old_words.iter().zip(&new_words).filter(|(old, new)| old != new).count() {
+        0 => true,
+        1 => punctuation(old) == punctuation(new),
+        _ => false,
+    }
 }
 
-/// From the first line that differs to the last.
+/// Splits a text at punctuation and white space. A `#` counts as a letter.
+fn words(text: &str) -> Vec<&str> {
+    text.split(|letter: char| !letter.is_alphanumeric() && letter != '#')
+        .filter(|word| !word.is_empty())
+        .collect()
+}
+
+fn punctuation(text: &str) -> String {
+    text.replace(char::is_alphanumeric, "")
+}
+
+/// Counts the lines from the first one that differs to the last one.
 fn edited_lines(old: &str, new: &str) -> usize {
-    let [old, new] = [old, new].map(|text| text.lines().collect::<Vec<_>>());
-    let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
-    let end = old[start..]
-        .iter()
-        .rev()
-        .zip(new[start..].iter().rev())
-        .take_while(|(old, new)| old == new)
-        .count();
-    old.len().max(new.len()) - start - end
+    let old: Vec<&str> = old.lines().collect();
+    let new: Vec<&str> = new.lines().collect();
+    let equal_at_start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+
+    let from_end = old[equal_at_start..].iter().rev().zip(new[equal_at_start..].iter().rev());
+    let equal_at_end = from_end.take_while(|(old, new)| old == new).count();
+    old.len().max(new.len()) - equal_at_start - equal_at_end
 }

@@ -1,4 +1,4 @@
-//! What the user asked of `gate`.
+//! The options of one `gate` command, and the config file that they lead to.
 
 use crate::{
     base::root::Root,
@@ -12,43 +12,51 @@ use crate::{
 };
 use std::path::{Path, PathBuf};
 
+/// The command line of `gate`, and the callbacks that the command provides.
 pub(crate) struct Request<'a> {
+    /// The paths, systems and guarantees to test.
     pub(crate) what: Selection,
+    /// The config file, if it is not the default one.
     pub(crate) config: Option<PathBuf>,
     pub(crate) built_ins: BuiltIns,
     pub(crate) events: &'a [Choice],
     /// The user's current folder.
     pub(crate) here: &'a Path,
+    /// The git revision to compare with.
     pub(crate) base: &'a str,
+    /// Tests the staged files instead of `HEAD`.
     pub(crate) staged: bool,
     /// Ends at the first regression that is not accepted.
     pub(crate) fail_fast: bool,
-    /// As `--jobs`, or its default.
+    /// The value of `--jobs`, or its default.
     pub(crate) jobs: usize,
+    /// Lets the change run its own programs on this machine.
     pub(crate) trust_change: bool,
+    /// The environment variables that `--env` passes on to Compose files and shell steps.
     pub(crate) variables: &'a [String],
-    /// Shows progress.
+    /// Prints a progress message.
     pub(crate) progress: fn(&str),
-    /// Fails for a config file that can be read and that `verify` refuses.
+    /// Fails if `verify` would refuse a config file although it can be read.
     pub(crate) check_config: fn(&Config) -> Result<(), Problem>,
 }
 
 impl Request<'_> {
-    /// Whether the command line has the name of this set.
+    /// Whether the command line names this set.
     pub(super) fn names(&self, set: &str) -> bool {
         self.what.names_given().iter().any(|name| name.trim_start_matches("./") == set)
     }
 
-    /// It may not exist.
+    /// Returns the path of the config file, which may not exist.
     pub(super) fn config_file(&self) -> &Path {
         self.config.as_deref().unwrap_or(Path::new(FILE))
     }
 
-    /// The config file of a version.
+    /// Reads and checks the config file of the version at `root`.
     pub(super) fn config(&self, root: &Root) -> Result<Config, Problem> {
         let config = Config::find(self.config.as_deref(), root)
             .map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         (self.check_config)(&config)?;
+
         let mut config = config.with_built_ins(self.built_ins).map_err(Problem::usage)?;
         self.declare_built_ins(&mut config, root);
         Ok(config)
@@ -65,11 +73,9 @@ impl Request<'_> {
             } else {
                 continue;
             };
-            config
-                .systems
-                .sources
-                .entry(system.name.into())
-                .or_insert(Source { manifests, ..Source::default() });
+
+            let source = Source { manifests, ..Source::default() };
+            config.systems.sources.entry(system.name.into()).or_insert(source);
         }
     }
 }

@@ -1,5 +1,9 @@
-//! Follows each scenario of a system from the base to the change, by its expanded steps.
+//! Follows each scenario of a system from the base to the change.
+//!
+//! A guarantee is a Gherkin Rule with an id. A scenario is recognised by the fingerprint of its
+//! expanded steps, so it stays the same scenario if it moves or if its Rule is renamed.
 
+use super::version::{BASE, CHANGE};
 use crate::{
     base::redact::Redactor,
     plan::spec::{Document, Scenario},
@@ -10,42 +14,54 @@ use crate::{
 };
 use std::{collections::BTreeSet, sync::Arc};
 
-/// One scenario, or the stand-in for those of a draft.
+/// One scenario of a Rule. A draft Rule has a placeholder without steps.
 #[derive(Debug)]
-struct Entry {
+struct RuleScenario {
+    /// The id of the Rule.
     id: String,
-    promise: String,
+    /// The title of the Rule.
+    title: String,
     fingerprint: String,
     scenario: Arc<Scenario>,
 }
 
-impl Entry {
-    fn all_of(documents: &[Document]) -> Vec<Self> {
-        let mut all = Vec::new();
+impl RuleScenario {
+    fn all_in(documents: &[Document]) -> Vec<Self> {
+        let mut scenarios = Vec::new();
         for rule in documents.iter().flat_map(|document| &document.guarantees) {
             for scenario in &rule.scenarios {
-                let fingerprint = scenario.fingerprint();
-                all.push(Self {
+                scenarios.push(Self {
                     id: rule.id.clone(),
-                    promise: rule.promise.clone(),
-                    fingerprint,
+                    title: rule.promise.clone(),
+                    fingerprint: scenario.fingerprint(),
                     scenario: Arc::clone(scenario),
                 });
             }
         }
-        all
+        scenarios
     }
 
-    fn is_in(&self, version: &[Self]) -> bool {
-        version.iter().any(|other| other.id == self.id && other.fingerprint == self.fingerprint)
+    fn is_draft(&self) -> bool {
+        self.scenario.steps.is_empty()
     }
 
-    fn gave(&self, result: &ScenarioResult) -> bool {
+    /// Whether the list has the same scenario in a Rule with the same id.
+    fn is_in(&self, others: &[Self]) -> bool {
+        others.iter().any(|other| other.id == self.id && other.fingerprint == self.fingerprint)
+    }
+
+    fn produced(&self, result: &ScenarioResult) -> bool {
         is_result_of(result, &self.id, &self.scenario)
+    }
+
+    fn rule_heading(&self) -> String {
+        format!("@{} Rule: {}", self.id, self.title)
     }
 }
 
-/// The folder does not count: each run has its own copy of the built-in features.
+/// Whether the result is that of this scenario of the guarantee.
+///
+/// The folder of the feature file is ignored: each run has its own copy of the built-in features.
 pub(super) fn is_result_of(result: &ScenarioResult, guarantee: &str, scenario: &Scenario) -> bool {
     let place = &scenario.place;
     guarantee == result.guarantee
@@ -53,130 +69,163 @@ pub(super) fn is_result_of(result: &ScenarioResult, guarantee: &str, scenario: &
         && place.file.file_name() == result.place.file.file_name()
 }
 
+/// How the change edits one Rule.
+struct RuleDifference {
+    kind: EditKind,
+    /// The lines that only the base has.
+    before: Vec<String>,
+    /// The lines that only the change has.
+    after: Vec<String>,
+}
+
+impl RuleDifference {
+    fn without_text(kind: EditKind) -> Self {
+        Self { kind, before: Vec::new(), after: Vec::new() }
+    }
+}
+
 /// The Rules of a system in both versions.
 #[derive(Debug)]
 pub(super) struct Rules {
-    old: Vec<Entry>,
-    new: Vec<Entry>,
-    drafts: [Vec<Entry>; 2],
-    /// After the change, those of the other systems with the same manifests.
-    elsewhere: Vec<Entry>,
+    old: Vec<RuleScenario>,
+    new: Vec<RuleScenario>,
+    /// The drafts of each version.
+    drafts: [Vec<RuleScenario>; 2],
+    /// The scenarios that other systems with the same manifests have after the change.
+    elsewhere: Vec<RuleScenario>,
 }
 
 impl Rules {
     pub(super) fn of(old: &[Document], new: &[Document], elsewhere: &[Document]) -> Self {
-        let is_draft = |entry: &Entry| entry.scenario.steps.is_empty();
-        let (old_drafts, old) = Entry::all_of(old).into_iter().partition(is_draft);
-        let (new_drafts, new) = Entry::all_of(new).into_iter().partition(is_draft);
-        Self { old, new, drafts: [old_drafts, new_drafts], elsewhere: Entry::all_of(elsewhere) }
+        let (old_drafts, old) =
+            RuleScenario::all_in(old).into_iter().partition(RuleScenario::is_draft);
+        let (new_drafts, new) =
+            RuleScenario::all_in(new).into_iter().partition(RuleScenario::is_draft);
+        let elsewhere = RuleScenario::all_in(elsewhere);
+        Self { old, new, drafts: [old_drafts, new_drafts], elsewhere }
     }
 
-    /// The same scenario after the change: in its Rule, or in one that did not have it before.
-    fn successor(&self, old: &Entry) -> Option<&Entry> {
+    /// Finds the same scenario after the change: in its Rule, or else in a Rule that did not have
+    /// it before.
+    fn successor(&self, old: &RuleScenario) -> Option<&RuleScenario> {
         let equal = || self.new.iter().filter(|new| new.fingerprint == old.fingerprint);
-        equal().find(|new| new.id == old.id).or_else(|| equal().find(|new| !new.is_in(&self.old)))
+        let in_same_rule = equal().find(|new| new.id == old.id);
+        in_same_rule.or_else(|| equal().find(|new| !new.is_in(&self.old)))
     }
 
-    /// The id that the Rule of this scenario has after the change; `None` if it has no scenario
-    /// left.
-    fn new_id(&self, old: &Entry) -> Option<&String> {
-        let by_id = self.new.iter().find(|new| new.id == old.id);
-        let by_name = || {
-            self.new.iter().find(|new| new.promise == old.promise && !has_id(&self.old, &new.id))
-        };
-        let by_scenario = || {
-            self.old
-                .iter()
-                .filter(|sibling| sibling.id == old.id)
-                .find_map(|sibling| self.successor(sibling))
-        };
-        by_id.or_else(by_name).or_else(by_scenario).map(|new| &new.id)
+    /// Returns the id that the Rule of this scenario has after the change, or `None` if the Rule
+    /// has no scenario left.
+    fn new_id(&self, old: &RuleScenario) -> Option<&String> {
+        if let Some(same_id) = self.new.iter().find(|new| new.id == old.id) {
+            return Some(&same_id.id);
+        }
+
+        let mut with_new_ids = self.new.iter().filter(|new| !has_id(&self.old, &new.id));
+        if let Some(same_title) = with_new_ids.find(|new| new.title == old.title) {
+            return Some(&same_title.id);
+        }
+
+        let mut of_same_rule = self.old.iter().filter(|sibling| sibling.id == old.id);
+        let moved = of_same_rule.find_map(|sibling| self.successor(sibling))?;
+        Some(&moved.id)
     }
 
-    /// The id under which the report has a scenario of the base.
-    fn reported_id<'r>(&'r self, old: &'r Entry) -> &'r String {
-        self.successor(old).map(|new| &new.id).or_else(|| self.new_id(old)).unwrap_or(&old.id)
+    /// Returns the id under which the report lists a scenario of the base.
+    fn reported_id<'r>(&'r self, old: &'r RuleScenario) -> &'r String {
+        match self.successor(old) {
+            Some(new) => &new.id,
+            None => self.new_id(old).unwrap_or(&old.id),
+        }
     }
 
-    fn replaced(&self) -> impl Iterator<Item = &Entry> {
+    /// Returns the scenarios of the base that the change edits or removes.
+    fn replaced(&self) -> impl Iterator<Item = &RuleScenario> {
         self.old.iter().filter(|old| self.successor(old).is_none())
     }
 
-    fn added(&self) -> impl Iterator<Item = &Entry> {
-        self.new.iter().filter(|new| {
-            !self
-                .old
-                .iter()
-                .any(|old| old.fingerprint == new.fingerprint && *self.reported_id(old) == new.id)
-        })
+    /// Returns the scenarios of the change that are new or edited.
+    fn added(&self) -> impl Iterator<Item = &RuleScenario> {
+        self.new.iter().filter(|new| !self.has_predecessor(new))
     }
 
-    /// The fingerprints of the scenarios that the change edits or removes.
+    fn has_predecessor(&self, new: &RuleScenario) -> bool {
+        self.old
+            .iter()
+            .any(|old| old.fingerprint == new.fingerprint && *self.reported_id(old) == new.id)
+    }
+
+    /// Returns the fingerprints of the scenarios that the change edits or removes.
     pub(super) fn replaced_scenarios(&self) -> BTreeSet<String> {
         self.replaced().map(|old| old.fingerprint.clone()).collect()
     }
 
-    /// The Rules that gain or lose a scenario.
+    /// Returns the ids of the Rules that gain or lose a scenario.
     pub(super) fn changed_ids(&self) -> Vec<String> {
-        self.replaced()
-            .map(|old| self.reported_id(old))
-            .chain(self.added().map(|new| &new.id))
-            .cloned()
-            .collect()
+        let losing = self.replaced().map(|old| self.reported_id(old));
+        let gaining = self.added().map(|new| &new.id);
+        losing.chain(gaining).cloned().collect()
     }
 
-    /// The fingerprints of the scenarios of these Rules, in both versions.
+    /// Returns the fingerprints of the scenarios of these Rules, in both versions.
     pub(super) fn scenarios_of(&self, ids: &[String]) -> BTreeSet<String> {
         let old = self.old.iter().filter(|old| ids.contains(self.reported_id(old)));
-        old.chain(self.new.iter().filter(|new| ids.contains(&new.id)))
-            .map(|entry| entry.fingerprint.clone())
-            .collect()
+        let new = self.new.iter().filter(|new| ids.contains(&new.id));
+        old.chain(new).map(|scenario| scenario.fingerprint.clone()).collect()
     }
 
+    /// Whether the result is that of a scenario that the change edits or removes.
     pub(super) fn is_of_replaced(&self, result: &ScenarioResult) -> bool {
-        self.old.iter().any(|old| old.gave(result) && self.successor(old).is_none())
+        self.old.iter().any(|old| old.produced(result) && self.successor(old).is_none())
     }
 
-    /// After the change.
+    /// Whether the result is that of a scenario that another system has after the change.
+    fn is_of_moved(&self, result: &ScenarioResult) -> bool {
+        self.old.iter().any(|old| old.produced(result) && old.is_in(&self.elsewhere))
+    }
+
+    /// Returns the number of drafts after the change.
     pub(super) fn draft_count(&self) -> usize {
-        self.drafts[1].len()
+        self.drafts[CHANGE].len()
     }
 
-    /// Gives each scenario one name in all three verdicts. `replaced` keeps only those that the
-    /// change edits or removes.
+    /// Gives each scenario the same name in all three verdicts.
+    ///
+    /// `replaced` has the results of the base's scenarios on the changed manifests. It keeps only
+    /// those that the change edits or removes. Those that moved to another system go to `after`.
     pub(super) fn align(&self, before: &mut Verdict, after: &mut Verdict, replaced: &mut Verdict) {
         replaced.scenarios.retain(|result| self.is_of_replaced(result));
-        let has_moved = |result: &mut ScenarioResult| {
-            self.old.iter().any(|old| old.gave(result) && old.is_in(&self.elsewhere))
-        };
-        let mut moved: Vec<ScenarioResult> = replaced.scenarios.extract_if(.., has_moved).collect();
-        rename(&mut after.scenarios, self.new.iter().map(|new| (new, &new.id)));
+        let mut moved: Vec<ScenarioResult> =
+            replaced.scenarios.extract_if(.., |result| self.is_of_moved(result)).collect();
+
+        for new in &self.new {
+            rename_results(&mut after.scenarios, new, &new.id);
+        }
         for results in [&mut before.scenarios, &mut replaced.scenarios, &mut moved] {
-            rename(results, self.old.iter().map(|old| (old, self.reported_id(old))));
+            for old in &self.old {
+                rename_results(results, old, self.reported_id(old));
+            }
         }
         after.scenarios.append(&mut moved);
     }
 
-    /// One entry for each Rule that differs.
+    /// Returns one edit for each Rule that differs, with its secrets redacted.
     pub(super) fn edits(&self, system: &str, redactor: &Redactor) -> Vec<RuleEdit> {
-        let mut ids = BTreeSet::new();
+        let mut seen_ids = BTreeSet::new();
         let mut edits = Vec::new();
-        for rule in self
-            .new
-            .iter()
-            .chain(&self.old)
-            .chain(self.drafts.iter().flatten())
-            .filter(|entry| ids.insert(entry.id.clone()))
-        {
-            let Some((edit, texts)) = self.edit_of(rule) else { continue };
-            let [before, after] =
-                texts.map(|lines| lines.iter().map(|line| redactor.source(line)).collect());
-            let promise = redactor.text(&rule.promise);
+        for rule in self.new.iter().chain(&self.old).chain(self.drafts.iter().flatten()) {
+            // The first scenario of a Rule stands for the whole Rule.
+            if !seen_ids.insert(&rule.id) {
+                continue;
+            }
+            let Some(difference) = self.difference_of(rule) else { continue };
+
+            let before = difference.before.iter().map(|line| redactor.source(line)).collect();
+            let after = difference.after.iter().map(|line| redactor.source(line)).collect();
             edits.push(RuleEdit {
                 system: system.to_owned(),
                 id: rule.id.clone(),
-                promise,
-                edit,
+                promise: redactor.text(&rule.title),
+                edit: difference.kind,
                 before,
                 after,
             });
@@ -184,61 +233,80 @@ impl Rules {
         edits
     }
 
-    /// What happens to the Rule of this entry, with the text that only each version has.
-    fn edit_of(&self, rule: &Entry) -> Option<(EditKind, [Vec<String>; 2])> {
+    /// Describes how the change edits the Rule of this scenario. Returns `None` if there is nothing
+    /// to report under its id.
+    fn difference_of(&self, rule: &RuleScenario) -> Option<RuleDifference> {
         let id = &rule.id;
-        let lost = text_of(
-            self.replaced()
-                .filter(|old| self.reported_id(old) == id && !old.is_in(&self.elsewhere)),
-        );
+        let replaced = self.replaced().filter(|old| self.reported_id(old) == id);
+        let lost = text_of(replaced.filter(|old| !old.is_in(&self.elsewhere)));
         let gained = text_of(self.added().filter(|new| new.id == *id));
-        let was = self
-            .old
-            .iter()
-            .filter(|old| self.new_id(old) == Some(id))
-            .min_by_key(|old| old.id != *id);
-        let kind = match was {
-            Some(_) if !lost.is_empty() => return Some((EditKind::Edited, [lost, gained])),
-            Some(_) if !gained.is_empty() => return Some((EditKind::Extended, [lost, gained])),
-            Some(old) if old.id == *id && old.promise == rule.promise => return None,
-            Some(old) => {
-                return Some((
-                    EditKind::Reworded,
-                    [old, rule].map(|one| vec![format!("@{} Rule: {}", one.id, one.promise)]),
-                ));
+
+        // Of the old Rules that became this one, prefer that with the same id.
+        let predecessors = self.old.iter().filter(|old| self.new_id(old) == Some(id));
+        let Some(old) = predecessors.min_by_key(|old| old.id != *id) else {
+            if has_id(&self.new, id) {
+                return Some(RuleDifference::without_text(EditKind::Added));
             }
-            None if has_id(&self.new, id) => EditKind::Added,
-            None if !lost.is_empty() => return Some((EditKind::Removed, [lost, gained])),
-            // The Rule with its new id reports it.
-            None if self.new_id(rule).is_some_and(|new| !has_id(&self.old, new)) => return None,
-            None if has_id(&self.old, id) => EditKind::Moved,
-            None if !has_id(&self.drafts[0], id) => EditKind::DraftAdded,
-            None if !has_id(&self.drafts[1], id) => EditKind::DraftRemoved,
-            None => return None,
+            if !lost.is_empty() {
+                return Some(RuleDifference {
+                    kind: EditKind::Removed,
+                    before: lost,
+                    after: gained,
+                });
+            }
+            return self.move_or_draft_edit(rule).map(RuleDifference::without_text);
         };
-        Some((kind, [Vec::new(), Vec::new()]))
+
+        if !lost.is_empty() {
+            Some(RuleDifference { kind: EditKind::Edited, before: lost, after: gained })
+        } else if !gained.is_empty() {
+            Some(RuleDifference { kind: EditKind::Extended, before: lost, after: gained })
+        } else if old.id != *id || old.title != rule.title {
+            Some(RuleDifference {
+                kind: EditKind::Reworded,
+                before: vec![old.rule_heading()],
+                after: vec![rule.rule_heading()],
+            })
+        } else {
+            None
+        }
+    }
+
+    /// Classifies a Rule that has no scenario with steps after the change, and yet has lost none.
+    fn move_or_draft_edit(&self, rule: &RuleScenario) -> Option<EditKind> {
+        // A Rule that only got a new id is reported under that id.
+        if self.new_id(rule).is_some_and(|new_id| !has_id(&self.old, new_id)) {
+            return None;
+        }
+
+        if has_id(&self.old, &rule.id) {
+            Some(EditKind::Moved)
+        } else if !has_id(&self.drafts[BASE], &rule.id) {
+            Some(EditKind::DraftAdded)
+        } else if !has_id(&self.drafts[CHANGE], &rule.id) {
+            Some(EditKind::DraftRemoved)
+        } else {
+            None
+        }
     }
 }
 
-fn has_id(version: &[Entry], id: &str) -> bool {
-    version.iter().any(|entry| entry.id == id)
+fn has_id(scenarios: &[RuleScenario], id: &str) -> bool {
+    scenarios.iter().any(|scenario| scenario.id == id)
 }
 
-fn text_of<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<String> {
+fn text_of<'e>(entries: impl Iterator<Item = &'e RuleScenario>) -> Vec<String> {
     entries.flat_map(|entry| entry.scenario.expanded_text()).collect()
 }
 
-/// Names the results of each entry after its fingerprint, under the given id. A scenario may have
-/// one result for each Redis.
-fn rename<'e>(
-    results: &mut [ScenarioResult],
-    entries: impl Iterator<Item = (&'e Entry, &'e String)>,
-) {
-    for (entry, id) in entries {
-        for (number, result) in results.iter_mut().filter(|result| entry.gave(result)).enumerate() {
-            result.guarantee.clone_from(id);
-            result.feature.clear();
-            result.scenario = format!("{} {number}", entry.fingerprint);
-        }
+/// Names the results of a scenario after its fingerprint, and moves them to the guarantee `id`.
+///
+/// The results are numbered, because a scenario may have one for each Redis.
+fn rename_results(results: &mut [ScenarioResult], scenario: &RuleScenario, id: &str) {
+    let own_results = results.iter_mut().filter(|result| scenario.produced(result));
+    for (number, result) in own_results.enumerate() {
+        id.clone_into(&mut result.guarantee);
+        result.feature.clear();
+        result.scenario = format!("{} {number}", scenario.fingerprint);
     }
 }

@@ -1,5 +1,7 @@
-//! The procedures of a system's runbook, and the files of the repository that they and other shell
-//! steps use.
+//! Finds the shell commands that the scenarios of a system run, and the files that these use.
+//!
+//! A command is either written in a step, or is a procedure of the runbook: a code block with an id
+//! in a `README.md` near the manifests.
 
 use super::{
     called::{Used, used_by},
@@ -14,68 +16,76 @@ use crate::{
         inventory::Candidate,
         neighbourhood, normal,
     },
-    plan::spec::{Property, Scenario, System},
+    plan::spec::{Property, System},
     scenario::{
         case::Subject,
         runbook::Document,
         steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
     },
 };
+use cucumber::gherkin::Step;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::Arc,
 };
 
-/// A block of commands that a step can name.
+/// A block of commands in a runbook that a step can run by its id.
 pub(super) struct Procedure {
     id: String,
     pub(super) script: String,
-    /// The `README.md` that has it.
+    /// The path of the `README.md` that contains the block.
     runbook: PathBuf,
 }
 
-/// Empty if no step runs the runbook.
+/// Returns all procedures of the system's runbooks. Empty if no step runs a runbook.
 pub(super) fn procedures(system: &System, root: &Root) -> Vec<Procedure> {
-    let mut all = Vec::new();
     if ids_in_steps(system).is_empty() {
-        return all;
+        return Vec::new();
     }
+
+    let mut procedures = Vec::new();
     for folder in neighbourhood(&system.tree, root) {
         let runbook = folder.join("README.md").under(root);
         let Ok(document) = Document::read(&runbook) else { continue };
         for block in document.blocks {
-            all.extend(block.id.map(|id| Procedure {
-                id,
-                script: block.text,
-                runbook: runbook.clone(),
-            }));
+            if let Some(id) = block.id {
+                procedures.push(Procedure { id, script: block.text, runbook: runbook.clone() });
+            }
         }
     }
-    all
+    procedures
 }
 
-fn scenarios(system: &System) -> impl Iterator<Item = &Arc<Scenario>> {
+/// Returns the procedures that a step of the system names.
+fn procedures_in_steps(system: &System, root: &Root) -> Vec<Procedure> {
+    let ids = ids_in_steps(system);
+    let mut named = procedures(system, root);
+    named.retain(|procedure| ids.contains(procedure.id.as_str()));
+    named
+}
+
+/// Returns the steps of all scenarios of a system.
+pub(super) fn steps_of(system: &System) -> impl Iterator<Item = &Step> {
     system
         .documents
         .iter()
         .flat_map(|document| &document.guarantees)
         .flat_map(|guarantee| &guarantee.scenarios)
+        .flat_map(|scenario| &scenario.steps)
 }
 
+/// Returns the ids of the procedures that the steps run.
 fn ids_in_steps(system: &System) -> BTreeSet<&str> {
-    let running = scenarios(system)
-        .flat_map(|scenario| &scenario.steps)
-        .filter(|step| Property::RunsRunbook.is_of(step));
-    running
+    steps_of(system)
+        .filter(|step| Property::RunsRunbook.is_of(step))
         .map(|step| Property::RunsRunbook.first_argument(step).unwrap_or(CERTIFICATE_PROCEDURE))
         .collect()
 }
 
-/// The commands that the features run outside any pod.
+/// Returns the commands that are written in steps and run outside any pod.
 fn commands_in_steps(system: &System) -> Vec<&str> {
     let mut commands = Vec::new();
-    for step in scenarios(system).flat_map(|scenario| &scenario.steps) {
+    for step in steps_of(system) {
         if Property::RunsDocString.is_of(step) {
             commands.extend(step.docstring.as_deref());
         }
@@ -84,67 +94,62 @@ fn commands_in_steps(system: &System) -> Vec<&str> {
     commands
 }
 
-/// Those, and the procedures that the features name.
+/// Returns all shell code that the steps run outside any pod: procedures first, then commands.
 pub(super) fn scripts_in_steps(system: &System, root: &Root) -> Vec<String> {
-    let ids = ids_in_steps(system);
-    let named = procedures(system, root)
-        .into_iter()
-        .filter(|procedure| ids.contains(procedure.id.as_str()));
-    named
-        .map(|procedure| procedure.script)
-        .chain(commands_in_steps(system).into_iter().map(str::to_owned))
-        .collect()
+    let named = procedures_in_steps(system, root).into_iter().map(|procedure| procedure.script);
+    let written = commands_in_steps(system).into_iter().map(str::to_owned);
+    named.chain(written).collect()
 }
 
 /// The files of a repository that the shell steps of a system may use.
 #[derive(Default)]
 pub(super) struct ShellFiles {
-    /// Those that they call, name or apply.
+    /// The files that the steps call, name or apply.
     pub(super) required: BTreeSet<PathBuf>,
-    /// Scripts that only a computed name can lead to.
+    /// The scripts that the steps can reach only through a computed name.
     pub(super) possible: BTreeSet<PathBuf>,
-    /// Of each task runner's file, the part that runs.
+    /// For each file of a task runner, the text of the recipes that run.
     pub(super) recipes: BTreeMap<PathBuf, String>,
 }
 
+/// Follows the shell steps of a system to the files that they use in one version.
 pub(super) fn shell_files(
     subject: &Subject,
     version: &Version,
     listing: &LoadOptions,
 ) -> ShellFiles {
-    let ids = ids_in_steps(&subject.system);
-    let mut procedures = procedures(&subject.system, version.root());
-    procedures.retain(|procedure| ids.contains(procedure.id.as_str()));
+    let procedures = procedures_in_steps(&subject.system, version.root());
     let mut commands = commands_in_steps(&subject.system);
     commands.extend(procedures.iter().map(|procedure| procedure.script.as_str()));
     if commands.is_empty() {
         return ShellFiles::default();
     }
 
-    let mut starts = vec![normal(&version.folder.join(subject.config.root()))];
-    starts.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
-    let mut of_repository = files_below(&version.top, version.root());
-    of_repository
-        .retain(|file| !file.is_symlink() || file.is_file() && version.trust.is_inside(file));
+    let mut working_folders = vec![normal(&version.folder.join(subject.config.root()))];
+    working_folders.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
+    let mut files = files_below(&version.top, version.root());
+    files.retain(|file| !file.is_symlink() || (file.is_file() && version.trust.is_inside(file)));
     let Used { mut scripts, data: mut required, applied, unnamed_scripts } =
-        used_by(&commands, &starts, of_repository);
+        used_by(&commands, &working_folders, files);
     required.extend(scripts.keys().cloned());
 
+    // A folder that a step applies brings all the files that it is rendered from.
     let roots: Vec<PathBuf> = applied
         .iter()
         .flat_map(|folder| Candidate::named(folder, listing).roots(listing))
         .collect();
     if !roots.is_empty() {
-        let of_applied = InputGraph::within(&version.top, listing.clone()).inputs(&roots).files;
-        required.extend(of_applied.iter().map(|file| version.folder.join(file)));
+        let inputs = InputGraph::within(&version.top, listing.clone()).inputs(&roots);
+        required.extend(inputs.files.iter().map(|file| version.folder.join(file)));
     }
 
-    // Git names the target of a link as changed.
-    let targets: Vec<PathBuf> =
+    // Git reports the target of a link as changed, and not the link.
+    let link_targets: Vec<PathBuf> =
         required.iter().filter_map(|file| file.canonicalize().ok()).collect();
-    required.extend(targets);
+    required.extend(link_targets);
     required.retain(|file| version.in_repository(file).is_some() && file.is_file());
-    // The dependencies in a `package.json` run too.
+
+    // A `package.json` counts as a whole, because its dependencies run too.
     scripts.retain(|file, _| has_recipes(file) && !file.ends_with("package.json"));
     ShellFiles { required, possible: unnamed_scripts, recipes: scripts }
 }

@@ -1,5 +1,8 @@
 //! Runs the jobs of the sets that differ, cheapest first, until all have ended or the answer is
 //! known.
+//!
+//! Jobs run in rounds, and the first round only checks files. Among sets whose events would give
+//! the same results only the first one runs, the leader; its followers get copies of the results.
 
 use super::{
     early::EarlyResults,
@@ -24,52 +27,56 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
-/// Adds to `changes` what the change does to these sets. After an error or an interrupt, that is
-/// what the finished jobs show.
+/// Runs the jobs of these sets, and adds the results to `changes`. After an error or an interrupt,
+/// it adds the results of the jobs that have finished.
 pub(super) async fn test(
     runs: &Runs<'_>,
-    all: &[Set],
+    sets: &[Set],
     cancel: &CancellationToken,
     changes: &mut Changes,
 ) -> Result<(), Problem> {
-    let judge = Judge { configs: runs.configs, asked: runs.asked, all };
+    let judge = Judge { configs: runs.configs, asked: runs.asked, all: sets };
     let mut schedule = Schedule::new(runs, &judge);
     loop {
-        let mut ended = schedule.run_round(cancel).await;
-        let is_last = ended.is_err() || schedule.sets.iter().all(SetProgress::is_complete);
+        let mut outcome = schedule.run_round(cancel).await;
+        let is_last = outcome.is_err() || schedule.sets.iter().all(SetProgress::is_complete);
         if !is_last && !runs.asked.fail_fast {
             continue;
         }
 
+        // Judge a copy, because with `--fail-fast` more rounds follow if no regression remains.
         let mut judged = changes.clone();
         let results = schedule.add_results(&mut judged);
-        if ended.is_ok() {
-            ended = races::repeat(runs, &judge, &results, cancel, &mut judged).await;
+        if outcome.is_ok() {
+            outcome = races::repeat(runs, &judge, &results, cancel, &mut judged).await;
         }
         judge.finish(&mut judged);
-        if is_last || ended.is_err() || judged.has_regression() {
+        if is_last || outcome.is_err() || judged.has_regression() {
             *changes = judged;
-            return ended;
+            return outcome;
         }
     }
 }
 
+/// The progress of all sets that need a run.
 struct Schedule<'s> {
     runs: &'s Runs<'s>,
     judge: &'s Judge<'s>,
     sets: Vec<SetProgress<'s>>,
+    /// Whether the first round has started.
     has_checked_files: bool,
-    /// The regressions that were printed.
+    /// The regressions that were printed, each as the index of its set and its name.
     announced: BTreeSet<String>,
 }
 
 struct SetProgress<'s> {
     set: &'s Set,
+    /// The jobs that have not finished.
     open: Vec<Job>,
     done: BTreeMap<JobKind, Tried>,
-    /// What the open jobs have shown so far.
+    /// The results that the open jobs have sent so far.
     early: BTreeMap<JobKind, EarlyResults>,
-    /// The index of the set whose results it waits for, or has taken.
+    /// The index of the set whose results this one waits for, or has copied.
     leader: Option<usize>,
 }
 
@@ -86,7 +93,7 @@ struct EndedJob {
     /// The index of its set.
     index: usize,
     kind: JobKind,
-    tried: Result<Tried, Problem>,
+    set_results: Result<Tried, Problem>,
 }
 
 impl SetProgress<'_> {
@@ -94,20 +101,26 @@ impl SetProgress<'_> {
         self.open.is_empty()
     }
 
-    fn tried(&self) -> Tried {
-        let mut tried = Tried::default();
-        // An error at a limit is new only if the other events of the base do not have it.
+    /// Merges the results that can be judged so far.
+    fn results(&self) -> Tried {
+        let mut set_results = Tried::default();
+        // Wait for the events: an error at a limit is new only if the other events of the base do
+        // not have it.
         if self.open.iter().all(|job| job.kind != JobKind::Events) {
-            self.done.values().for_each(|more| tried.extend(more));
+            for finished in self.done.values() {
+                set_results.extend(finished);
+            }
         }
-        self.early.values().for_each(|early| tried.extend(&early.regressions()));
-        tried
+        for early in self.early.values() {
+            set_results.extend(&early.regressions());
+        }
+        set_results
     }
 
-    fn finish(&mut self, kind: JobKind, tried: Tried) {
+    fn finish(&mut self, kind: JobKind, set_results: Tried) {
         self.open.retain(|job| job.kind != kind);
         self.early.remove(&kind);
-        self.done.insert(kind, tried);
+        self.done.insert(kind, set_results);
     }
 
     /// Returns whether this result completes a regression.
@@ -121,7 +134,16 @@ impl SetProgress<'_> {
             .add(early.side, &early.result)
     }
 
+    /// Lists the guarantees and events of the open jobs, for the report.
     fn not_run(&self) -> NotRun {
+        NotRun {
+            system: self.set.name.clone(),
+            guarantees: self.open_guarantees(),
+            events: self.open_events(),
+        }
+    }
+
+    fn open_guarantees(&self) -> Vec<String> {
         let mut cases = self.set.cases();
         cases.retain(|case| self.open.iter().any(|job| job.has(case)));
         for early in self.early.values() {
@@ -131,10 +153,14 @@ impl SetProgress<'_> {
                 cases.retain(|case| !is_result_of(&result, &case.guarantee, &case.scenario));
             }
         }
+
         let guarantees: BTreeSet<String> = cases.into_iter().map(|case| case.guarantee).collect();
         let mut guarantees = Vec::from_iter(guarantees);
         guarantees.sort_by_cached_key(|id| id_order(id));
+        guarantees
+    }
 
+    fn open_events(&self) -> Vec<String> {
         let mut events = Vec::new();
         for job in self.open.iter().filter(|job| job.scenarios.is_none()) {
             events.extend(job.events.iter().map(ToString::to_string));
@@ -142,7 +168,7 @@ impl SetProgress<'_> {
                 events.push(Choice::Default.to_string());
             }
         }
-        NotRun { system: self.set.name.clone(), guarantees, events }
+        events
     }
 }
 
@@ -159,15 +185,17 @@ impl<'s> Schedule<'s> {
         }
 
         let leaders = sharing::leaders(&sets, runs.configs);
-        let progress = |(set, leader)| SetProgress {
-            set,
-            open: Job::all_of(set, runs.asked),
-            done: BTreeMap::new(),
-            early: BTreeMap::new(),
-            leader,
-        };
-        let sets = sets.into_iter().zip(leaders).map(progress).collect();
-        Self { runs, judge, sets, has_checked_files: false, announced: BTreeSet::new() }
+        let mut progress = Vec::new();
+        for (set, leader) in sets.into_iter().zip(leaders) {
+            progress.push(SetProgress {
+                set,
+                open: Job::all_of(set, runs.asked),
+                done: BTreeMap::new(),
+                early: BTreeMap::new(),
+                leader,
+            });
+        }
+        Self { runs, judge, sets: progress, has_checked_files: false, announced: BTreeSet::new() }
     }
 
     /// Runs the jobs that wait for no other. With `--fail-fast`, a new regression ends the round,
@@ -180,7 +208,8 @@ impl<'s> Schedule<'s> {
         for (index, job) in &jobs {
             // An interrupted job starts from its beginning.
             self.sets[*index].early.remove(&job.kind);
-            running.push(run_job(self.runs, (*index, self.sets[*index].set), job, &stop, &sender));
+            let set = self.sets[*index].set;
+            running.push(run_job(self.runs, *index, set, job, &stop, &sender));
         }
 
         // Every run is awaited, so that it can clean up.
@@ -208,38 +237,40 @@ impl<'s> Schedule<'s> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Returns whether it shows a new regression.
+    /// Returns whether the result shows a new regression.
     fn add_early_result(&mut self, early: &EarlyResult) -> bool {
         self.sets[early.index].add_early(early) && self.announce_regressions(early.index)
     }
 
-    /// Returns whether it shows a new regression.
+    /// Returns whether the job shows a new regression.
     fn add_ended_job(&mut self, ended: EndedJob) -> Result<bool, Problem> {
-        self.sets[ended.index].finish(ended.kind, ended.tried?);
+        self.sets[ended.index].finish(ended.kind, ended.set_results?);
         Ok(self.announce_regressions(ended.index))
     }
 
-    /// Each with the index of its set. The first round only checks the files.
+    /// Returns the jobs of the next round, each with the index of its set.
     fn next_jobs(&mut self) -> Vec<(usize, Job)> {
         let mut jobs = Vec::new();
-        for (index, progress) in
-            self.sets.iter().enumerate().filter(|(_, progress)| progress.leader.is_none())
-        {
-            let ready = progress
-                .open
-                .iter()
-                .filter(|job| self.has_checked_files || job.kind == JobKind::FileChecks);
-            jobs.extend(ready.map(|job| (index, job.clone())));
+        for (index, progress) in self.sets.iter().enumerate() {
+            if progress.leader.is_some() {
+                continue;
+            }
+            for job in &progress.open {
+                if self.has_checked_files || job.kind == JobKind::FileChecks {
+                    jobs.push((index, job.clone()));
+                }
+            }
         }
+
         self.has_checked_files = true;
         jobs.sort_by_key(|(_, job)| job.kind);
         jobs
     }
 
-    /// Prints what has got worse in a set. Returns whether any of that is news.
+    /// Prints the regressions of a set that were not printed yet. Returns whether there are any.
     fn announce_regressions(&mut self, index: usize) -> bool {
         let progress = &self.sets[index];
-        let changes = self.judge.alone(progress.set, &progress.tried());
+        let changes = self.judge.alone(progress.set, &progress.results());
         let mut news = Vec::new();
         for change in changes.turned(&[Turn::Worse]) {
             let name = change.short_name();
@@ -258,9 +289,10 @@ impl<'s> Schedule<'s> {
         !news.is_empty()
     }
 
-    /// Gives the results of each finished leader to its followers. One with other names or lines
-    /// runs by itself if there is something to report, so that its findings and their advice are
-    /// its own.
+    /// Gives the results of each finished leader to its followers.
+    ///
+    /// If there is something to report, a follower with other names or line numbers runs by itself,
+    /// so that its findings and their advice point at its own files.
     fn share_results(&mut self) {
         for index in 0..self.sets.len() {
             let follower = &self.sets[index];
@@ -269,11 +301,11 @@ impl<'s> Schedule<'s> {
                 continue;
             }
 
-            let tried = leader.tried();
+            let set_results = leader.results();
             if sharing::have_same_lines(leader.set, follower.set)
-                || self.judge.alone(leader.set, &tried).is_uneventful()
+                || self.judge.alone(leader.set, &set_results).is_uneventful()
             {
-                let copy = sharing::copy_results(&tried, leader.set, follower.set);
+                let copy = sharing::copy_results(&set_results, leader.set, follower.set);
                 self.sets[index].done.insert(JobKind::Events, copy);
                 self.sets[index].open.clear();
             } else {
@@ -282,30 +314,32 @@ impl<'s> Schedule<'s> {
         }
     }
 
-    /// Compares what has run, and returns it.
+    /// Judges the results so far into `changes`, and returns them set by set.
     fn add_results(&self, changes: &mut Changes) -> Vec<(&'s Set, Tried)> {
         let mut results = Vec::new();
         for progress in &self.sets {
-            let tried = progress.tried();
-            self.judge.add(progress.set, &tried, changes);
+            let set_results = progress.results();
+            self.judge.add(progress.set, &set_results, changes);
             if progress.is_complete() {
-                self.judge.add_gaps(progress.set, &tried, changes);
+                self.judge.add_gaps(progress.set, &set_results, changes);
                 if let Some(leader) = progress.leader {
                     changes.share_run(&self.sets[leader].set.name, &progress.set.name);
                 }
             } else {
                 changes.add_not_run(progress.not_run());
             }
-            results.push((progress.set, tried));
+            results.push((progress.set, set_results));
         }
         self.judge.accept(changes);
         results
     }
 }
 
+/// Runs a job of the set with this `index`, and sends the result of each scenario as it ends.
 async fn run_job(
     runs: &Runs<'_>,
-    (index, set): (usize, &Set),
+    index: usize,
+    set: &Set,
     job: &Job,
     stop: &CancellationToken,
     early_results: &UnboundedSender<EarlyResult>,
@@ -315,7 +349,7 @@ async fn run_job(
             tracing::debug!("the round has ended before its job");
         }
     };
-    let tried =
+    let set_results =
         JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await;
-    EndedJob { index, kind: job.kind, tried }
+    EndedJob { index, kind: job.kind, set_results }
 }

@@ -1,4 +1,4 @@
-//! Manifests under one name, before and after a change.
+//! The unit that the gate compares, called a set: one deployment or system in both versions.
 
 use super::{
     diff::reads,
@@ -6,6 +6,7 @@ use super::{
     loss::Loss,
     rules::Rules,
     state::{State, claims},
+    version::{BASE, CHANGE},
 };
 use crate::{manifest::ObjectKey, scenario::case::Case};
 use std::{
@@ -13,69 +14,83 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The manifests under one name, before and after the change. Each array has one entry per version.
 #[derive(Debug, Default)]
 pub(super) struct Set {
-    /// As the report names it: where it is after the change.
+    /// The name in the report. If the set moves, this is its name after the change.
     pub(super) name: String,
-    /// What `verify` takes, in each version that has it.
+    /// The name to pass to `verify`, in each version that has the set.
     pub(super) names: [Option<String>; 2],
+    /// The rendered deployment. `None` if that version has no Redis that can run.
     pub(super) states: [Option<State>; 2],
-    /// The files that it is made from in either version, from the top of the repository.
+    /// The files that it is made from in either version, relative to the top of the repository.
     pub(super) sources: BTreeSet<PathBuf>,
+    /// The parts that cannot be rendered or run.
     pub(super) gaps: [Vec<Gap>; 2],
-    /// Only one version has a deployment of this name.
+    /// Whether only one version has a deployment of this name.
     pub(super) is_unpaired: bool,
-    /// It is a kustomization or has releases, so files can drop out of it and stay where they are.
+    /// Whether it is a kustomization or has releases, so that files can drop out of it and yet stay
+    /// where they are.
     pub(super) applies_others: bool,
-    /// It is a built-in system that cannot run at the base, and the change edits the manifests that
-    /// it had there.
+    /// Whether it is a built-in system that cannot run in the base, and the change edits the
+    /// manifests that it had there.
     pub(super) edits_undeclared_built_in: bool,
-    /// What the change takes away, even if the objects are equal.
+    /// The things that the change takes away, even if the objects are equal.
     pub(super) losses: Vec<Loss>,
-    /// Only the guarantees of a system have them. Its events are other sets.
+    /// `Some` only for the set of a system's guarantees. The system's events are other sets.
     pub(super) rules: Option<Rules>,
 }
 
 impl Set {
+    /// Sets the rendered deployment of one version, and its name.
     pub(super) fn put(&mut self, side: usize, state: Option<State>) {
-        (self.names[side], self.states[side]) =
-            (state.as_ref().map(|state| state.name.clone()), state);
+        self.names[side] = state.as_ref().map(|state| state.name.clone());
+        self.states[side] = state;
     }
 
-    /// Whether it has a Redis in that version, or may have one.
+    /// Whether the set has a Redis in that version, or may have one.
     pub(super) fn exists(&self, side: usize) -> bool {
         self.states[side].is_some() || !self.gaps[side].is_empty()
     }
 
-    /// The Redis workloads for which nothing differs, if something differs for another one.
+    /// Whether either version has a Redis that can run.
+    pub(super) fn has_runnable_redis(&self) -> bool {
+        self.states.iter().any(Option::is_some)
+    }
+
+    /// Returns the Redis workloads that the change does not affect. Empty if it affects none.
     pub(super) fn unchanged(&self) -> Vec<String> {
-        let [Some(old), Some(new)] =
-            self.states.each_ref().map(|state| state.as_ref().map(State::by_redis))
-        else {
+        let [Some(old), Some(new)] = &self.states else { return Vec::new() };
+        let old = old.by_redis();
+        let new = new.by_redis();
+        if old == new {
             return Vec::new();
-        };
+        }
+
         new.iter()
-            .filter(|(redis, content)| old.get(*redis) == Some(content) && old != new)
+            .filter(|(redis, content)| old.get(*redis) == Some(content))
             .map(|(redis, _)| redis.clone())
             .collect()
     }
 
+    /// Returns the digest of the content of each version.
     pub(super) fn contents(&self) -> [Option<&String>; 2] {
         self.states.each_ref().map(|state| state.as_ref().map(|state| &state.content))
     }
 
-    /// Whether a run may show a difference.
+    /// Whether the versions differ in something that a run may show.
     pub(super) fn has_other_content(&self) -> bool {
         let [before, after] = self.contents();
         before != after
     }
 
+    /// Whether the content or the scenarios differ.
     pub(super) fn needs_run(&self) -> bool {
         self.has_other_content()
             || self.rules.as_ref().is_some_and(|rules| !rules.changed_ids().is_empty())
     }
 
-    /// Whether both versions have a Redis, and what it needs differs.
+    /// Whether both versions have a Redis, and the objects that it needs differ.
     pub(super) fn alters_redis(&self) -> bool {
         matches!(&self.states, [Some(old), Some(new)] if old.hashes != new.hashes)
     }
@@ -90,7 +105,8 @@ impl Set {
             || self.states.iter().flatten().any(|state| reads(&state.required_files, file))
     }
 
-    /// Whether only shell steps need this file, and find the same in both versions of it.
+    /// Whether only shell steps need this file, and the part that they use is equal in both
+    /// versions.
     pub(super) fn is_same_for_steps(&self, file: &Path) -> bool {
         let [before, after] = self.states.each_ref().map(|state| state.as_ref()?.files.get(file));
         before == after && !reads(&self.sources, file)
@@ -101,40 +117,44 @@ impl Set {
         self.states.iter().flatten().any(|state| state.files.contains_key(file))
     }
 
-    /// The scenarios of its guarantees in both versions.
+    /// Returns the scenarios of its guarantees in both versions.
     pub(super) fn cases(&self) -> Vec<Case> {
         self.states.iter().flatten().flat_map(State::cases).collect()
     }
 
+    /// Whether there is anything to run or to report.
     pub(super) fn differs(&self) -> bool {
         self.needs_run() || !self.losses.is_empty()
     }
 
-    /// The workloads that are evident caches in both versions, and whose claims or snapshots the
-    /// change alters.
+    /// Returns the workloads that are evidently caches in both versions, and whose claims or
+    /// snapshots the change alters.
     pub(super) fn caches_with_other_storage(&self) -> Vec<ObjectKey> {
-        let [Some(before), Some(after)] = &self.states else { return Vec::new() };
-        let differs = |key: &ObjectKey| {
-            let [old, new] = [before, after].map(|state| {
-                state.evident_caches.get(key).map(|saves| (*saves, claims(&state.needed, key)))
-            });
-            new.is_some() && old != new
-        };
-        before.evident_caches.keys().filter(|key| differs(key)).cloned().collect()
+        let [Some(old), Some(new)] = &self.states else { return Vec::new() };
+
+        let mut caches = Vec::new();
+        for (key, saved_snapshots) in &old.evident_caches {
+            let Some(saves_snapshots) = new.evident_caches.get(key) else { continue };
+            let has_other_claims = claims(&old.needed, key) != claims(&new.needed, key);
+            if saved_snapshots != saves_snapshots || has_other_claims {
+                caches.push(key.clone());
+            }
+        }
+        caches
     }
 
-    /// The images that the change brings into a set that existed before.
+    /// Returns the images that the change brings into a set that existed before.
     pub(super) fn new_images(&self) -> impl Iterator<Item = &str> {
-        let images = |side: usize| {
-            let containers = self.states[side]
-                .iter()
-                .flat_map(|state| state.needed.workloads())
-                .flat_map(|workload| workload.containers());
-            containers
-                .filter_map(|container| container.json["image"].as_str())
-                .collect::<BTreeSet<_>>()
-        };
-        let old = images(0);
-        images(1).into_iter().filter(move |image| !old.is_empty() && !old.contains(image))
+        let old = self.images(BASE);
+        self.images(CHANGE).into_iter().filter(move |image| !old.is_empty() && !old.contains(image))
+    }
+
+    fn images(&self, side: usize) -> BTreeSet<&str> {
+        self.states[side]
+            .iter()
+            .flat_map(|state| state.needed.workloads())
+            .flat_map(|workload| workload.containers())
+            .filter_map(|container| container.json["image"].as_str())
+            .collect()
     }
 }

@@ -1,4 +1,7 @@
-//! From two versions to the deployments whose rendered objects differ.
+//! Renders both versions and builds the sets to compare.
+//!
+//! A set is one deployment or system before and after the change. Everything that the files alone
+//! show is reported here; the runs come later.
 
 use super::{
     charts,
@@ -12,13 +15,15 @@ use super::{
     sharing,
     side::Side,
     state::State,
-    summary, systems, unread,
-    version::Version,
+    summary,
+    systems::{self, Names},
+    unread,
+    version::{BASE, CHANGE, Version},
 };
 use crate::{
     base::root::Under as _,
     manifest::{
-        ChartOptions, LoadOptions, Place, Releases, compose,
+        ChartOptions, LoadOptions, Object, Releases, compose,
         inventory::{Candidate, Kind, is_example},
         normal,
     },
@@ -30,220 +35,334 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The sets with a Redis that the change may touch. What it alters and no run can show goes into
-/// `changes`.
+/// Returns the sets with a Redis that the change may touch. Edits that no run can test are reported
+/// in `changes`.
 ///
 /// # Errors
 /// The change made manifests unreadable.
 pub(super) async fn sets(
-    asked: &Request<'_>,
+    request: &Request<'_>,
     versions: &mut [Version; 2],
     changed: &[PathBuf],
     changes: &mut Changes,
 ) -> Result<Vec<Set>, Problem> {
-    let diff = Diff::of(
-        changed,
-        versions,
-        &LoadOptions::new(ChartOptions::default(), asked.what.trust.clone()),
-    );
-    let left_out = versions
-        .iter()
-        .flat_map(|version| &version.left_out)
-        .filter(|left_out| diff.changes(&left_out.path));
-    changes.undecided.extend(left_out.map(ToString::to_string));
+    let options = LoadOptions::new(ChartOptions::default(), request.what.trust.clone());
+    let diff = Diff::of(changed, versions, &options);
+    report_left_out_files(versions, &diff, changes);
+
     let [before, after] = versions;
-    let mut sides = [Side::of(before, asked)?, Side::of(after, asked)?];
-    let is_of_base = |name: &String| {
-        sides[0].version.folder.join(name).exists()
-            || sides[0].config.systems.sources.contains_key(name)
-    };
-    for name in asked.what.names_given().iter().filter(|name| !is_of_base(name)) {
-        // Neither a path nor a system: the error is that of `verify`.
-        sides[1].version.what(asked).only(name).names(&sides[1].config)?;
-    }
+    let mut sides = [Side::of(before, request)?, Side::of(after, request)?];
+    check_given_names(request, &sides)?;
     systems::check_documents(&sides, changes)?;
-    let systems = systems::follow(&mut sides);
+
+    let system_names = systems::follow(&mut sides);
     releases::render(&mut sides, &diff).await;
-    systems::check_guarantees(&sides, &systems)?;
-    let mut of_systems = Vec::new();
-    for names in &systems {
-        let guarantees = systems::guarantees(&mut sides, names, &diff, changes).await?;
-        let forms = Box::pin(forms::of_system(&sides, names, &guarantees.sources)).await?;
-        of_systems.push(guarantees);
-        of_systems.extend(forms.into_iter().filter(|form| form.states.iter().any(Option::is_some)));
-    }
-    let mut sets = Vec::new();
-    for name in sides.iter().flat_map(|side| side.rendered.keys().cloned()).collect::<BTreeSet<_>>()
-    {
-        if !systems.iter().flatten().flatten().any(|system| *system == name) {
-            sets.push(set(&mut sides, &name).await?);
-        }
-    }
+    systems::check_guarantees(&sides, &system_names)?;
+    let of_systems = sets_of_systems(&mut sides, &system_names, &diff, changes).await?;
+    let mut sets = sets_of_deployments(&mut sides, &system_names).await?;
+
     let mut read = unread::read_files(&mut sides, &sets);
-    read.extend(forms::sole_values(&sides[1], &systems));
+    read.extend(forms::sole_values(&sides[CHANGE], &system_names));
     charts::add_variants(&mut sides, &diff, &mut sets, &of_systems, &mut read).await?;
     read.extend(of_systems.iter().flat_map(|set| &set.sources).cloned());
-    let declares = sides[1].releases().any(|(_, releases)| !releases.declared.is_empty());
-    let empty = sets
-        .iter()
-        .chain(&of_systems)
-        .filter(|set| asked.names(&set.name) && !set.exists(0) && !set.exists(1) && !declares);
-    changes
-        .undecided
-        .extend(empty.map(|set| format!("{} has no Redis that could be tested", set.name)));
-    let mut sets = paired(sets, &sides[0].version.folder, &mut changes.undecided);
+    report_names_without_redis(sets.iter().chain(&of_systems), &sides[CHANGE], changes);
+
+    let mut sets = paired(sets, &sides[BASE].version.folder, &mut changes.undecided);
     pair_overlays(&mut sets, &sides);
-    // Files that are only grouped in another way, or that another deployment has taken over or left
-    // behind.
-    sets.retain(|set| {
-        set.exists(0) == set.exists(1)
-            || !set.is_unpaired
-            || set.sources.iter().any(|file| diff.changes(file))
-    });
-    for set in of_systems {
-        // The events of a system run once, under the name that they have without the config file.
-        if set.rules.is_some() || sets.iter().all(|known| known.contents() != set.contents()) {
-            sets.push(set);
-        }
-    }
+    sets.retain(|set| !is_only_regrouped(set, &diff));
+    add_systems(&mut sets, of_systems);
     repaired::treat_as_new(&mut sets, &sides, &diff, changes);
     provides::compare(&mut sets, &mut sides, &diff);
-    for set in &sets {
-        gaps::compare(&set.name, &set.gaps, &sides, changes);
-        unread::report_builds(set, &sides, &diff, changes);
-        if set.rules.is_none() {
-            changes.undecided.extend(unseen(set, &sets, &sides, &diff));
-        }
-    }
+
+    report_untested_edits(&sets, &sides, &diff, changes);
     unread::report(&sides, &diff, &read, changes);
-    // These say what a run would leave out or read differently, so they also count if nothing runs.
-    for rendered in sides[1].rendered.values().flatten() {
-        let second_documents: Vec<_> =
-            rendered.subject.releases().into_iter().flat_map(Releases::second_documents).collect();
-        let of_values =
-            rendered.set.remarks.iter().filter(|(place, _)| second_documents.contains(&place));
-        changes.remarks.extend(
-            of_values
-                .map(|(place, words)| format!("{place}: {words}"))
-                .chain(rendered.subject.remarks()),
-        );
-    }
+    add_rendering_remarks(&sides[CHANGE], changes);
     changes.undecided.sort();
     changes.undecided.dedup();
-    sets.retain(|set| set.states.iter().any(Option::is_some));
+
+    sets.retain(Set::has_runnable_redis);
     let sets = sharing::without_copies(sets, changes);
     changes.changed.extend(summary::of(&sides, &sets));
     Ok(sets)
 }
 
-/// What both versions have under a name.
-async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
+/// Reports the changed submodules and links that could not be copied out of git.
+fn report_left_out_files(versions: &[Version; 2], diff: &Diff, changes: &mut Changes) {
+    for left_out in versions.iter().flat_map(|version| &version.left_out) {
+        if diff.changes(&left_out.path) {
+            changes.undecided.push(left_out.to_string());
+        }
+    }
+}
+
+/// Fails with the error of `verify` if a name on the command line is neither a path nor a system in
+/// either version.
+fn check_given_names(request: &Request<'_>, [base, change]: &[Side<'_>; 2]) -> Result<(), Problem> {
+    for name in request.what.names_given() {
+        let is_in_base = base.version.folder.join(name).exists()
+            || base.config.systems.sources.contains_key(name);
+        if !is_in_base {
+            change.version.what(request).only(name).names(&change.config)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns for each system one set for its guarantees, followed by the sets for its events.
+async fn sets_of_systems(
+    sides: &mut [Side<'_>; 2],
+    system_names: &[Names],
+    diff: &Diff,
+    changes: &mut Changes,
+) -> Result<Vec<Set>, Problem> {
+    let mut sets = Vec::new();
+    for names in system_names {
+        let guarantees = systems::guarantees(sides, names, diff, changes).await?;
+        let forms = Box::pin(forms::of_system(sides, names, &guarantees.sources)).await?;
+        sets.push(guarantees);
+        sets.extend(forms.into_iter().filter(Set::has_runnable_redis));
+    }
+    Ok(sets)
+}
+
+/// Returns one set for each rendered deployment that is not a system.
+async fn sets_of_deployments(
+    sides: &mut [Side<'_>; 2],
+    system_names: &[Names],
+) -> Result<Vec<Set>, Problem> {
+    let mut names: BTreeSet<String> =
+        sides.iter().flat_map(|side| side.rendered.keys().cloned()).collect();
+    for system in system_names.iter().flatten().flatten() {
+        names.remove(system);
+    }
+
+    let mut sets = Vec::new();
+    for name in &names {
+        sets.push(set_of_deployment(sides, name).await?);
+    }
+    Ok(sets)
+}
+
+/// Builds the set of a deployment from both versions.
+async fn set_of_deployment(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
     let mut set = Set { name: name.trim_start_matches("./").to_owned(), ..Set::default() };
-    for (index, side) in sides.iter_mut().enumerate() {
-        set.sources
-            .extend(side.inputs.get(name).into_iter().flat_map(|inputs| &inputs.files).cloned());
-        let Some(Ok(rendered)) = side.rendered.get(name) else { continue };
-        let rendered = rendered.clone();
-        set.put(index, State::of(side, &rendered, side.survey.candidates.get(name)).await);
-        set.gaps[index] = Gap::all_of(side, &rendered);
-        side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
-        set.applies_others |= side
-            .survey
-            .candidates
-            .get(name)
-            .is_some_and(|candidate| candidate.kind == Kind::Kustomization)
-            || rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
+    for side in sides.iter_mut() {
+        add_rendered_version(&mut set, side, name).await;
     }
     set.is_unpaired = sides.iter().any(|side| !side.rendered.contains_key(name));
-    let has_redis = set.states.iter().any(Option::is_some);
-    for (index, side) in sides.iter_mut().enumerate() {
-        if has_redis && is_out_of_sight(side, name) {
+
+    for side in sides {
+        // Load the path directly, to find out whether it is broken.
+        if set.has_runnable_redis() && is_missed_by_inventory(side, name) {
             let loaded = side.load(&side.version.what(side.asked), name, None).await;
-            side.rendered.extend(loaded.err().map(|problem| (name.to_owned(), Err(problem))));
+            if let Err(problem) = loaded {
+                side.rendered.insert(name.to_owned(), Err(problem));
+            }
         }
-        let Some(Err(problem)) = side.rendered.get(name) else { continue };
-        if set.states[0].is_some() {
-            return Err(side.version.reworded(problem));
-        }
-        let candidate = side.survey.candidates.get(name);
-        let shows_redis = has_redis
-            || side.asked.names(&set.name)
-            || candidate.is_none_or(|candidate| candidate.may_have_redis(&side.listing));
-        if shows_redis
-            || set.exists(0)
-            || candidate.is_some_and(|candidate| candidate.has_remote_part(&side.listing))
-        {
-            set.gaps[index].push(Gap::of_unreadable(side, name, problem, shows_redis));
-        }
+        add_unreadable_version(&mut set, side, name)?;
     }
     Ok(set)
 }
 
-/// Whether the path is there and the inventory makes nothing of it. Its files may be too broken to
-/// show a Redis.
-fn is_out_of_sight(side: &Side<'_>, name: &str) -> bool {
-    let own = normal(Path::new(name));
-    let overlaps = |other: &Candidate| {
-        let found = normal(other.path());
-        found.starts_with(&own) || own.starts_with(&found) && other.kind == Kind::Manifests
-    };
-    Path::new(name).under(side.version.root()).exists()
-        && !side.rendered.contains_key(name)
-        && !side.survey.candidates.values().any(overlaps)
+/// Adds the files of one version to the set and, if they could be rendered, the deployment.
+async fn add_rendered_version(set: &mut Set, side: &mut Side<'_>, name: &str) {
+    if let Some(inputs) = side.inputs.get(name) {
+        set.sources.extend(inputs.files.iter().cloned());
+    }
+    let Some(Ok(rendered)) = side.rendered.get(name) else { return };
+    let rendered = rendered.clone();
+
+    let candidate = side.survey.candidates.get(name);
+    let is_kustomization = candidate.is_some_and(|candidate| candidate.kind == Kind::Kustomization);
+    let index = side.version.side;
+    set.put(index, State::of(side, &rendered, candidate).await);
+    set.gaps[index] = Gap::all_of(side, &rendered);
+    side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
+
+    let has_releases =
+        rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
+    set.applies_others |= is_kustomization || has_releases;
 }
 
-/// What the change alters for its Redis and a run of the set does not use.
-fn unseen(set: &Set, sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff) -> Vec<String> {
-    let mut all = Vec::new();
-    for (side, state) in
-        sides.iter().zip(&set.states).filter_map(|(side, state)| Some((side, state.as_ref()?)))
-    {
-        for object in &diff.objects {
-            let (key, file) = (object.key(), &*object.place.file);
-            let has_own_redis = || {
-                sets.iter().any(|other| {
-                    other.sources.contains(file) && other.states.iter().any(Option::is_some)
-                })
-            };
-            if state.missing.contains(&key) && !has_own_redis() && !is_example(Path::new(""), file)
-            {
-                all.push(format!(
-                    "{} uses {key}, which is in {}: name a folder that has both",
-                    set.name,
-                    file.display()
-                ));
-            }
-            let is_in_file =
-                |place: &Place| side.version.in_repository(&place.file).as_ref() == Some(file);
-            let replaced = state
-                .needed
-                .replaced_definitions(&key)
-                .filter(|(place, _)| is_in_file(place) && state.needed.get(&key).is_some());
-            all.extend(replaced.map(|(place, words)| {
-                format!("{place}: {words}; name the folder of each, and both are tested")
-            }));
+/// Adds a gap to the set if this version cannot be rendered and may have a Redis.
+///
+/// # Errors
+/// The base has a Redis that can run, so it is the change that broke the manifests.
+fn add_unreadable_version(set: &mut Set, side: &Side<'_>, name: &str) -> Result<(), Problem> {
+    let Some(Err(problem)) = side.rendered.get(name) else { return Ok(()) };
+    if set.states[BASE].is_some() {
+        return Err(side.version.reworded(problem));
+    }
+
+    let candidate = side.survey.candidates.get(name);
+    let shows_redis = set.has_runnable_redis()
+        || side.asked.names(&set.name)
+        || candidate.is_none_or(|candidate| candidate.may_have_redis(&side.listing));
+    let may_have_redis = shows_redis
+        || set.exists(BASE)
+        || candidate.is_some_and(|candidate| candidate.has_remote_part(&side.listing));
+    if may_have_redis {
+        set.gaps[side.version.side].push(Gap::of_unreadable(side, name, problem, shows_redis));
+    }
+    Ok(())
+}
+
+/// Whether the path exists and the inventory finds no deployment there. Its files may be too broken
+/// to show a Redis.
+fn is_missed_by_inventory(side: &Side<'_>, name: &str) -> bool {
+    let path = normal(Path::new(name));
+    Path::new(name).under(side.version.root()).exists()
+        && !side.rendered.contains_key(name)
+        && !side.survey.candidates.values().any(|candidate| overlaps(candidate, &path))
+}
+
+/// Whether the candidate is within the path, or is a folder of plain manifests that contains it.
+fn overlaps(candidate: &Candidate, path: &Path) -> bool {
+    let candidate_path = normal(candidate.path());
+    candidate_path.starts_with(path)
+        || (path.starts_with(&candidate_path) && candidate.kind == Kind::Manifests)
+}
+
+/// Reports the sets that the command line names and that have no Redis in either version.
+fn report_names_without_redis<'s>(
+    sets: impl Iterator<Item = &'s Set>,
+    change: &Side<'_>,
+    changes: &mut Changes,
+) {
+    // The Redis may be in a release that was not rendered.
+    if change.releases().any(|(_, releases)| !releases.declared.is_empty()) {
+        return;
+    }
+
+    for set in sets {
+        if change.asked.names(&set.name) && !set.exists(BASE) && !set.exists(CHANGE) {
+            changes.undecided.push(format!("{} has no Redis that could be tested", set.name));
         }
     }
-    if let [Some(old), Some(new)] =
-        set.states.each_ref().map(|state| state.as_ref()?.rendered.subject.releases())
-    {
-        let lacking = new.stand_ins.iter().filter(|(name, _)| !old.stand_ins.contains_key(*name));
-        all.extend(lacking.map(|(name, place)| {
-            format!("{place}: the change lacks {name}, and the base does not; supply it again")
-        }));
+}
+
+/// Whether the set appears or disappears although none of its files changes. Then the files are
+/// only grouped in another way, or another deployment has taken them over or left them behind.
+fn is_only_regrouped(set: &Set, diff: &Diff) -> bool {
+    let is_in_one_version = set.exists(BASE) != set.exists(CHANGE) && set.is_unpaired;
+    is_in_one_version && !set.sources.iter().any(|file| diff.changes(file))
+}
+
+/// Adds the sets of the systems. If a deployment has the same content as a system, the events run
+/// only once, under the name of the deployment.
+fn add_systems(sets: &mut Vec<Set>, of_systems: Vec<Set>) {
+    for set in of_systems {
+        if set.rules.is_some() || sets.iter().all(|known| known.contents() != set.contents()) {
+            sets.push(set);
+        }
     }
-    let builds = set.states.each_ref().map(|state| {
-        let objects = state.iter().flat_map(|state| &state.needed.objects);
-        objects
-            .filter_map(|object| object.json["metadata"]["annotations"][compose::BUILD].as_str())
-            .collect::<BTreeSet<_>>()
-    });
-    if set.states.iter().all(Option::is_some) && builds[0] != builds[1] {
-        all.push(format!(
-            "the Dockerfile or `build` of a Redis in {} changed, and no image is built here; test \
-             both images with `verify --from`",
-            set.name
-        ));
+}
+
+/// Reports the edits that matter to a set and that a run of the set would not use.
+fn report_untested_edits(sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff, changes: &mut Changes) {
+    for set in sets {
+        gaps::compare(&set.name, &set.gaps, sides, changes);
+        unread::report_builds(set, sides, diff, changes);
+        if set.rules.is_some() {
+            continue;
+        }
+
+        for (side, state) in sides.iter().zip(&set.states) {
+            let Some(state) = state else { continue };
+            for object in &diff.objects {
+                changes.undecided.extend(object_outside_set(object, set, state, sets));
+                changes.undecided.extend(replaced_definitions(object, state, side.version));
+            }
+        }
+        changes.undecided.extend(new_stand_ins(set));
+        changes.undecided.extend(edited_redis_build(set));
     }
-    all
+}
+
+/// Returns a message if the Redis of the set needs this edited object, which is in none of the
+/// set's files.
+fn object_outside_set(object: &Object, set: &Set, state: &State, sets: &[Set]) -> Option<String> {
+    let key = object.key();
+    if !state.missing.contains(&key) {
+        return None;
+    }
+
+    let file = &*object.place.file;
+    let belongs_to_another_redis =
+        sets.iter().any(|other| other.sources.contains(file) && other.has_runnable_redis());
+    if belongs_to_another_redis || is_example(Path::new(""), file) {
+        return None;
+    }
+    Some(format!(
+        "{} uses {key}, which is in {}: name a folder that has both",
+        set.name,
+        file.display()
+    ))
+}
+
+/// Returns a message for each edited definition of a needed object that another definition
+/// replaces.
+fn replaced_definitions(object: &Object, state: &State, version: &Version) -> Vec<String> {
+    let key = object.key();
+    let mut messages = Vec::new();
+    for (place, remark) in state.needed.replaced_definitions(&key) {
+        let is_edited = version.in_repository(&place.file).as_ref() == Some(&*object.place.file);
+        if is_edited && state.needed.get(&key).is_some() {
+            messages
+                .push(format!("{place}: {remark}; name the folder of each, and both are tested"));
+        }
+    }
+    messages
+}
+
+/// Returns a message for each input of a release that only the change lacks, and that a run would
+/// replace with a stand-in.
+fn new_stand_ins(set: &Set) -> Vec<String> {
+    let releases = set.states.each_ref().map(|state| state.as_ref()?.rendered.subject.releases());
+    let [Some(old), Some(new)] = releases else { return Vec::new() };
+
+    let mut messages = Vec::new();
+    for (name, place) in &new.stand_ins {
+        if !old.stand_ins.contains_key(name) {
+            messages.push(format!(
+                "{place}: the change lacks {name}, and the base does not; supply it again"
+            ));
+        }
+    }
+    messages
+}
+
+/// Returns a message if the change edits how Compose builds the image of a Redis.
+fn edited_redis_build(set: &Set) -> Option<String> {
+    let [Some(old), Some(new)] = &set.states else { return None };
+    if redis_builds(old) == redis_builds(new) {
+        return None;
+    }
+    Some(format!(
+        "the Dockerfile or `build` of a Redis in {} changed, and no image is built here; test \
+         both images with `verify --from`",
+        set.name
+    ))
+}
+
+fn redis_builds(state: &State) -> BTreeSet<&str> {
+    let objects = state.needed.objects.iter();
+    objects
+        .filter_map(|object| object.json["metadata"]["annotations"][compose::BUILD].as_str())
+        .collect()
+}
+
+/// Adds the remarks about what a run would leave out or read differently. They matter even if
+/// nothing runs.
+fn add_rendering_remarks(change: &Side<'_>, changes: &mut Changes) {
+    for rendered in change.rendered.values().flatten() {
+        let second_documents: Vec<_> =
+            rendered.subject.releases().into_iter().flat_map(Releases::second_documents).collect();
+        for (place, remark) in &rendered.set.remarks {
+            if second_documents.contains(&place) {
+                changes.remarks.push(format!("{place}: {remark}"));
+            }
+        }
+        changes.remarks.extend(rendered.subject.remarks());
+    }
 }

@@ -1,26 +1,31 @@
-//! Finds the deployments that are equal in all that an event can depend on, so that they can share
-//! a run.
+//! Finds the deployments that can share a run, because they are equal in everything that an event
+//! can depend on.
+//!
+//! A typical case is a set of overlays that differ only in their namespace. The set that runs is
+//! the leader, and the others are its followers.
 
 use super::{
     digest::digest,
     set::Set,
-    state::{State, without_tag},
+    state::{State, strip_image_tags},
     tried::Tried,
     uses::Uses,
+    version::{BASE, CHANGE},
 };
 use crate::{
     config_file::Config,
     manifest::{ManifestSet, Object, Roles, Workload, applications::Applications, pointer},
-    verdicts::change::Changes,
+    verdicts::{ScenarioResult, change::Changes},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Stands for the namespace of a deployment that never refers to it.
 const ANY_NAMESPACE: &str = "any-namespace";
 
-/// An overlay that adds nothing for Redis is tested, reported and accepted as the kustomization
-/// below it.
+/// Removes the overlays that add nothing for Redis. Each is tested, reported and accepted as the
+/// kustomization that it builds on.
 pub(super) fn without_copies(mut sets: Vec<Set>, changes: &mut Changes) -> Vec<Set> {
     let mut is_copy = Vec::new();
     for set in &sets {
@@ -39,154 +44,173 @@ pub(super) fn without_copies(mut sets: Vec<Set>, changes: &mut Changes) -> Vec<S
     sets
 }
 
+/// Whether `set` has the same content as `other`, and is made from its files and more.
 fn is_copy_of(set: &Set, other: &Set) -> bool {
     let is_equal = other.contents() == set.contents()
         && set.losses.iter().all(|loss| other.losses.contains(loss));
     if !is_equal || set.rules.is_some() || !set.differs() {
         return false;
     }
-    (1..set.sources.len()).contains(&other.sources.len()) && other.sources.is_subset(&set.sources)
+
+    let has_fewer_sources = !other.sources.is_empty() && other.sources.len() < set.sources.len();
+    has_fewer_sources && other.sources.is_subset(&set.sources)
 }
 
-/// For each set, the index of an earlier one whose events give the same results.
+/// Returns for each set the index of an earlier set whose events give the same results, if any.
 pub(super) fn leaders(sets: &[&Set], configs: &[Config; 2]) -> Vec<Option<usize>> {
-    let mut first_with = BTreeMap::new();
+    let mut first_with_key = BTreeMap::new();
     let mut leaders = Vec::new();
     for (index, set) in sets.iter().enumerate() {
-        let first = key(set, configs).map(|key| *first_with.entry(key).or_insert(index));
+        let first =
+            sharing_key(set, configs).map(|key| *first_with_key.entry(key).or_insert(index));
         leaders.push(first.filter(|first| *first != index));
     }
     leaders
 }
 
-/// Whether a finding of one names the objects and lines of the other too.
-pub(super) fn have_same_lines(one: &Set, other: &Set) -> bool {
-    one.states
-        .iter()
-        .flatten()
-        .zip(other.states.iter().flatten())
-        .all(|(one, other)| one.places == other.places)
+/// Whether a finding for one set would name the objects and lines of the other too.
+pub(super) fn have_same_lines(first: &Set, second: &Set) -> bool {
+    let mut pairs = first.states.iter().flatten().zip(second.states.iter().flatten());
+    pairs.all(|(first, second)| first.places == second.places)
 }
 
-/// The results of the `leader` under the names of the `follower`.
-pub(super) fn copy_results(tried: &Tried, leader: &Set, follower: &Set) -> Tried {
-    let mut tried = tried.clone();
-    for (results, side) in tried.results.iter_mut().zip([0, 1, 1]) {
-        let (Some(from), Some(to)) = (&leader.states[side], &follower.states[side]) else {
-            continue;
-        };
-        let names: BTreeMap<&String, &String> = from.redis.iter().zip(&to.redis).collect();
+/// Returns the results of the `leader` under the names of the `follower`.
+pub(super) fn copy_results(set_results: &Tried, leader: &Set, follower: &Set) -> Tried {
+    let mut copy = set_results.clone();
+    // The third results are those of the upgrade, which use the names after the change.
+    for (results, side) in copy.results.iter_mut().zip([BASE, CHANGE, CHANGE]) {
+        let Some(from) = &leader.states[side] else { continue };
+        let Some(to) = &follower.states[side] else { continue };
+
+        let new_names: BTreeMap<&String, &String> = from.redis.iter().zip(&to.redis).collect();
         for scenario in &mut results.scenarios {
             scenario.system.clone_from(&to.name);
-            let Some(survival) = scenario.survival.as_deref_mut() else { continue };
-            for name in survival
-                .details
-                .findings
-                .iter_mut()
-                .map(|finding| &mut finding.subject)
-                .chain([&mut survival.redis])
-            {
-                if let Some(own) = names.get(name) {
-                    name.clone_from(own);
-                }
-            }
+            rename_workloads(scenario, &new_names);
         }
     }
-    tried
+    copy
 }
 
-/// All that the events of a set depend on; `None` if the objects do not show it.
-fn key(set: &Set, configs: &[Config; 2]) -> Option<String> {
-    let (None, [Some(old), Some(new)]) = (&set.rules, &set.states) else { return None };
-    let is_opaque = |state: &State| {
-        let subject = &state.rendered.subject;
-        subject.needs_operator()
-            || subject.runs_applications()
-            || state.needed.objects.iter().any(Object::is_of_compose)
-    };
-    if is_opaque(old) || is_opaque(new) {
+fn rename_workloads(scenario: &mut ScenarioResult, new_names: &BTreeMap<&String, &String>) {
+    let Some(survival) = scenario.survival.as_deref_mut() else { return };
+    let subjects = survival.details.findings.iter_mut().map(|finding| &mut finding.subject);
+    for name in subjects.chain([&mut survival.redis]) {
+        if let Some(new_name) = new_names.get(name) {
+            name.clone_from(new_name);
+        }
+    }
+}
+
+/// Returns a digest of everything that the events of a set depend on, or `None` if the set cannot
+/// share a run.
+fn sharing_key(set: &Set, configs: &[Config; 2]) -> Option<String> {
+    let [Some(old), Some(new)] = &set.states else { return None };
+    if set.rules.is_some() || depends_on_more_than_objects(old) || depends_on_more_than_objects(new)
+    {
         return None;
     }
 
     // A login of the config file may be for one namespace.
     let has_logins = configs.iter().any(|config| !config.clients.is_empty());
     let namespace = if has_logins { None } else { unmentioned_namespace([old, new]) };
-    let versions =
-        [(old, new), (new, old)].map(|(own, other)| key_of_version(own, other, namespace, configs));
+    let versions = [
+        key_of_version(old, new, namespace, configs),
+        key_of_version(new, old, namespace, configs),
+    ];
     Some(digest((versions, Uses::of(set, configs).caches.len())))
 }
 
+fn depends_on_more_than_objects(state: &State) -> bool {
+    let subject = &state.rendered.subject;
+    subject.needs_operator()
+        || subject.runs_applications()
+        || state.needed.objects.iter().any(Object::is_of_compose)
+}
+
+/// Returns the part of the sharing key for one version. `other` is the other version.
 fn key_of_version(
     state: &State,
     other: &State,
     namespace: Option<&str>,
     configs: &[Config; 2],
 ) -> String {
-    let unchanged: BTreeSet<String> = other.running.objects.iter().map(Object::hash).collect();
-    let normalise = |set: &ManifestSet| {
-        let is_idle = |object: &Object| {
-            state.applications.only_uses_redis(&object.key()) && unchanged.contains(&object.hash())
-        };
-        let objects = set
-            .objects
-            .iter()
-            .map(|object| normalised(object, namespace, is_idle(object)))
-            .collect();
-        ManifestSet { objects, remarks: Vec::new() }
-    };
-    let objects = normalise(&state.running).hashes();
+    let other_hashes: BTreeSet<String> = other.running.objects.iter().map(Object::hash).collect();
+    let running = normalised_set(&state.running, state, &other_hashes, namespace);
+    let whole = normalised_set(&state.rendered.set, state, &other_hashes, namespace);
+
+    let objects = running.hashes();
     let upgraded = state.upgraded.as_ref().map(ManifestSet::hashes);
-    let clients = Applications::of_set(&normalise(&state.rendered.set)).fingerprint();
-    let faults: Vec<bool> = state
-        .applications
-        .connections
-        .iter()
-        .map(|connection| connection.fault.is_some())
-        .collect();
+    let clients = Applications::of_set(&whole).fingerprint();
+    let connections = &state.applications.connections;
+    let faults: Vec<bool> =
+        connections.iter().map(|connection| connection.fault.is_some()).collect();
 
     // Findings point into the file of a workload, and are milder for development.
     let mut servers = Vec::new();
     for redis in Roles::of(&state.needed).redis {
         let key = &redis.server.id.workload;
         let origin = state.needed.get(key).map(|object| (&object.place.file, object.development()));
-        servers
-            .push((format!("{origin:?}"), configs.each_ref().map(|config| config.stated_use(key))));
+        let stated_uses = configs.each_ref().map(|config| config.stated_use(key));
+        servers.push((format!("{origin:?}"), stated_uses));
     }
     digest((objects, upgraded, clients, faults, servers))
 }
 
-/// An `is_idle` client neither runs nor restarts, so its size and the tag of its image decide
-/// nothing.
-fn normalised(object: &Object, namespace: Option<&str>, is_idle: bool) -> Object {
+/// Returns the objects without the details that no event depends on. `other_hashes` are those of
+/// the objects of the other version.
+fn normalised_set(
+    set: &ManifestSet,
+    state: &State,
+    other_hashes: &BTreeSet<String>,
+    namespace: Option<&str>,
+) -> ManifestSet {
+    let mut objects = Vec::new();
+    for object in &set.objects {
+        let mut json = without_namespace(object, namespace);
+        // An unchanged client neither runs nor restarts, so its size and its tags decide nothing.
+        let is_idle_client = state.applications.only_uses_redis(&object.key())
+            && other_hashes.contains(&object.hash());
+        if is_idle_client
+            && let Some(client) = Workload::of(object)
+            && client.replicas() != Some(0)
+        {
+            pointer::remove(&mut json, "/spec/replicas");
+            strip_image_tags(&mut json, client);
+        }
+        objects.push(Object::made(json, object.place.clone()));
+    }
+    ManifestSet { objects, remarks: Vec::new() }
+}
+
+/// Returns the JSON of an object with [`ANY_NAMESPACE`] in place of this namespace.
+fn without_namespace(object: &Object, namespace: Option<&str>) -> Value {
     let mut json = object.json.clone();
     let field = if object.kind() == "Namespace" { "/metadata/name" } else { "/metadata/namespace" };
     if namespace.is_some() && object.str_at(field) == namespace {
         pointer::set(&mut json, field, ANY_NAMESPACE.into());
     }
+    json
+}
 
-    if let Some(client) =
-        Workload::of(object).filter(|client| is_idle && client.replicas() != Some(0))
-    {
-        pointer::remove(&mut json, "/spec/replicas");
-        for container in client.containers() {
-            let image = without_tag(container.json["image"].as_str().unwrap_or_default());
-            pointer::set(&mut json, &format!("{}/image", container.pointer), image.into());
+/// Returns the only namespace of both versions, if no address, selector or script can depend on its
+/// name.
+fn unmentioned_namespace(states: [&State; 2]) -> Option<&str> {
+    let objects: Vec<&Object> =
+        states.into_iter().flat_map(|state| &state.running.objects).collect();
+    let namespaces: BTreeSet<&str> =
+        objects.iter().copied().filter_map(|object| object.str_at("/metadata/namespace")).collect();
+    let [namespace] = Vec::from_iter(namespaces)[..] else { return None };
+
+    for object in objects {
+        let rest = Object::made(without_namespace(object, Some(namespace)), object.place.clone());
+        if mentions(&rest, namespace) {
+            return None;
         }
     }
-    Object::made(json, object.place.clone())
+    Some(namespace)
 }
 
-/// The one namespace of both versions, if no address, selector or script can depend on its name.
-fn unmentioned_namespace(states: [&State; 2]) -> Option<&str> {
-    let objects = || states.into_iter().flat_map(|state| &state.running.objects);
-    let namespaces: BTreeSet<&str> =
-        objects().filter_map(|object| object.str_at("/metadata/namespace")).collect();
-    let [namespace] = Vec::from_iter(namespaces)[..] else { return None };
-    let is_mentioned =
-        objects().any(|object| mentions(&normalised(object, Some(namespace), false), namespace));
-    if is_mentioned { None } else { Some(namespace) }
-}
-
+/// Whether the word is anywhere in the object, including its Base64 entries.
 fn mentions(object: &Object, word: &str) -> bool {
     let entries = ["data", "binaryData"]
         .into_iter()

@@ -12,18 +12,19 @@ static ANY_TEXT: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\$\{[^}]*\}|\$\(\w+\)|\$+[\w@<*]+|\{\{[^}]*\}\}|\{[\w.-]*(,[\w.-]*)+\}|\[\w-\w\]")
         .expect("a constant expression")
 });
-/// What may stand before the program of a command.
+/// Keywords and wrappers that may come before the program of a command.
 const PREFIXES: [&str; 11] =
     ["if", "then", "else", "do", "while", "until", "!", "exec", "env", "time", "sudo"];
 
-/// The commands that run outside any pod, and the files that are their input.
+/// Returns the words of each command, without the part that runs inside a pod or container. An
+/// input redirection becomes a `cat` command.
 pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
     let code = without_variables(script);
-    let commands = code.split(['\n', ';', '|', '&', '`']).flat_map(with_input_apart);
-    commands.map(|command| outside_pods(words(&command))).collect()
+    let commands = code.split(['\n', ';', '|', '&', '`']).flat_map(split_redirections);
+    commands.map(|command| outside_pods(split_words(&command))).collect()
 }
 
-/// The first word that is no keyword and no assignment.
+/// Returns the first word that is neither a keyword nor part of an assignment.
 pub(super) fn program<'a>(words: &[&'a str]) -> Option<&'a str> {
     let mut rest = words;
     loop {
@@ -35,6 +36,8 @@ pub(super) fn program<'a>(words: &[&'a str]) -> Option<&'a str> {
     }
 }
 
+/// Removes comments, line continuations and quotes, and replaces each variable with its default or
+/// with `*`.
 fn without_variables(script: &str) -> String {
     let lines: Vec<&str> =
         script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
@@ -42,19 +45,24 @@ fn without_variables(script: &str) -> String {
     let code = DEFAULT.replace_all(&code, "$1");
     let code = ANY_TEXT.replace_all(&code, "*");
     let code = code.lines().map(without_quotes).collect::<Vec<_>>().join("\n");
-    // What follows `$(dirname "$0")` is no absolute path.
+
+    // The path after `$(dirname "$0")` is not absolute.
     code.replace(")/", ") */").replace("`/", "` */")
 }
 
-/// An operator within quotes becomes a space, and a `$(` begins a line.
+/// Removes the quotes of a line. An operator within quotes becomes a space, and the command in a
+/// `$(` moves to a new line.
 fn without_quotes(line: &str) -> String {
+    // The quotes and the `$(` that are still open, innermost last.
     let mut open = Vec::new();
     let mut plain = String::new();
     for letter in line.chars() {
         let within = open.last().copied();
         let is_quoted = matches!(within, Some('"' | '\''));
         match letter {
-            '"' | '\'' if within == Some(letter) => drop(open.pop()),
+            '"' | '\'' if within == Some(letter) => {
+                open.pop();
+            }
             '"' | '\'' if !is_quoted => open.push(letter),
             '"' | '\'' => {}
             '(' if within != Some('\'') && plain.ends_with('$') => {
@@ -73,24 +81,31 @@ fn without_quotes(line: &str) -> String {
     plain
 }
 
-/// `a <b` as `a` and `cat b`.
-fn with_input_apart(command: &str) -> Vec<String> {
+/// Turns `a <b` into `a` and `cat b`.
+fn split_redirections(command: &str) -> Vec<String> {
     let mut parts = command.split('<');
-    let first = parts.next().map(str::to_owned);
-    first.into_iter().chain(parts.map(|input| format!("cat {input}"))).collect()
+    let mut commands = vec![parts.next().unwrap_or_default().to_owned()];
+    commands.extend(parts.map(|input| format!("cat {input}")));
+    commands
 }
 
-/// The name of an assignment keeps its `=`.
-fn words(command: &str) -> Vec<String> {
+/// Splits a command into words. `NAME=value` becomes `NAME=` and `value`.
+fn split_words(command: &str) -> Vec<String> {
     let words =
         command.split(|letter: char| letter.is_whitespace() || ",>()[]{}@\\".contains(letter));
     words.flat_map(|word| word.split_inclusive('=')).map(str::to_owned).collect()
 }
 
+/// Cuts off the part of a command that `docker exec` or `kubectl … --` runs in a container.
 fn outside_pods(mut words: Vec<String>) -> Vec<String> {
-    let has = |name: &str| words.iter().position(|word| word == name);
-    let in_docker = has("docker").or(has("docker-compose")).and(has("exec"));
-    let in_kubernetes = has("kubectl").and(has("--"));
-    words.truncate(in_docker.or(in_kubernetes).unwrap_or(usize::MAX));
+    let position_of = |name: &str| words.iter().position(|word| word == name);
+    let is_docker = position_of("docker").is_some() || position_of("docker-compose").is_some();
+    let is_kubectl = position_of("kubectl").is_some();
+
+    if is_docker && let Some(exec) = position_of("exec") {
+        words.truncate(exec);
+    } else if is_kubectl && let Some(separator) = position_of("--") {
+        words.truncate(separator);
+    }
     words
 }

@@ -1,6 +1,15 @@
-//! The deployments of one version: which there are, what each is made from, and what it renders.
+//! Lists the deployments of one version, tracks the files that each is made from, and renders them.
+//!
+//! A candidate is a folder or file that the inventory takes for a deployment. Only the candidates
+//! that the change may touch are rendered.
 
-use super::{diff::Diff, digest::digest, request::Request, runbook::procedures, version::Version};
+use super::{
+    diff::Diff,
+    digest::digest,
+    request::Request,
+    runbook::{procedures, steps_of},
+    version::Version,
+};
 use crate::{
     base::{root::Under as _, trust::Trust},
     config_file::Config,
@@ -25,22 +34,29 @@ use std::{
     sync::Arc,
 };
 
+/// The kinds of objects that one deployment may create for the Redis of another.
+const SHARED_KINDS: [&str; 3] = ["ConfigMap", "Secret", "PersistentVolumeClaim"];
+
+/// One side of the comparison: a version, and the deployments that were found in it.
 pub(super) struct Side<'a> {
     pub(super) version: &'a mut Version,
     pub(super) asked: &'a Request<'a>,
     pub(super) config: Config,
-    /// For finding out which files there are, with the trust of the user. Rendering has that of the
-    /// version.
+    /// The options for listing files, which have the trust of the user. Rendering uses the trust of
+    /// the version.
     pub(super) listing: LoadOptions,
     pub(super) survey: Survey,
     pub(super) graph: InputGraph,
-    /// The systems, and the user's paths and charts in which the inventory finds nothing.
+    /// The names that are always rendered: the systems, and the user's paths and charts in which
+    /// the inventory finds nothing.
     named: BTreeSet<String>,
-    /// Of each candidate and name, from the top of the repository.
+    /// The files of each candidate and name, relative to the top of the repository.
     pub(super) inputs: BTreeMap<String, Inputs>,
+    /// The result of the latest [`Self::render`], by name.
     pub(super) rendered: BTreeMap<String, Result<Rendered, Problem>>,
 }
 
+/// A deployment or system, and all its objects.
 #[derive(Clone, Debug)]
 pub(super) struct Rendered {
     pub(super) subject: Arc<Subject>,
@@ -48,50 +64,31 @@ pub(super) struct Rendered {
 }
 
 impl<'a> Side<'a> {
-    /// Takes the inventory of what the user named, or else of the repository.
-    pub(super) fn of(version: &'a mut Version, asked: &'a Request<'a>) -> Result<Self, Problem> {
-        let (config, what, given) =
-            (asked.config(version.root())?, version.what(asked), asked.what.names_given());
+    /// Takes the inventory of the paths that the user named, or else of the whole repository.
+    pub(super) fn of(version: &'a mut Version, request: &'a Request<'a>) -> Result<Self, Problem> {
+        let config = request.config(version.root())?;
+        let selection = version.what(request);
+        let given = request.what.names_given();
         let listing = LoadOptions {
-            trust: asked.what.trust.rooted_at(&version.folder),
-            ..what.load_options(&config)
+            trust: request.what.trust.rooted_at(&version.folder),
+            ..selection.load_options(&config)
         };
-        let is_system = |name: &String| {
-            config.systems.own.contains_key(name) || config.built_ins.find(name).is_some()
-        };
+
         let paths: Vec<PathBuf> =
-            given.iter().filter(|name| !is_system(name)).map(PathBuf::from).collect();
-        let survey =
-            survey(version, &paths, given.is_empty(), &listing).map_err(anyhow::Error::from)?;
-        let has_candidate = |name: &Path| {
-            survey
-                .candidates
-                .values()
-                .flat_map(|found| &found.paths)
-                .any(|path| normal(path).starts_with(normal(name)))
-        };
-        let is_named = |name: &&String| {
-            if is_system(name) {
-                return config.systems.sources.contains_key(*name);
-            }
-            !has_candidate(name.as_ref())
-                && (Path::new(name).under(listing.root()).exists() || what.is_chart(name))
-        };
-        let named: Vec<String> = given
-            .iter()
-            .filter(is_named)
-            .chain(config.systems.sources.keys().filter(|_| given.is_empty()))
-            .cloned()
-            .collect();
+            given.iter().filter(|name| !is_system(name, &config)).map(PathBuf::from).collect();
+        let survey = take_survey(version, &paths, given.is_empty(), &listing)
+            .map_err(anyhow::Error::from)?;
+        let named = names_outside_survey(given, &selection, &config, &survey, &listing);
         let roots: Vec<_> = survey
             .candidates
             .iter()
             .map(|(name, candidate)| (name.clone(), candidate.roots(&listing)))
             .collect();
+
         let graph = InputGraph::within(&version.top, listing.clone());
         let mut side = Self {
             version,
-            asked,
+            asked: request,
             config,
             listing,
             survey,
@@ -109,187 +106,154 @@ impl<'a> Side<'a> {
         Ok(side)
     }
 
-    /// Adds a system, or a path that is no candidate, to what is rendered.
+    /// Adds a system, or a path that is not a candidate, to the names that are rendered.
     pub(super) fn select(&mut self, name: &str) {
         if !self.named.insert(name.to_owned()) {
             return;
         }
+
         let mut roots = Vec::new();
-        for one in self.version.what(self.asked).with_variants(name, &self.config) {
-            let one = one.applied_by(name, &self.config);
-            let paths = if one.manifests.is_empty() {
+        for variant in self.version.what(self.asked).with_variants(name, &self.config) {
+            let selection = variant.applied_by(name, &self.config);
+            let paths = if selection.manifests.is_empty() {
                 vec![PathBuf::from(name)]
             } else {
-                one.manifests.clone()
+                selection.manifests.clone()
             };
-            roots.extend(
-                Candidate::of_paths(&paths, &self.listing)
-                    .roots(&self.listing)
-                    .into_iter()
-                    .chain(one.shared_files().cloned()),
-            );
+            roots.extend(Candidate::of_paths(&paths, &self.listing).roots(&self.listing));
+            roots.extend(selection.shared_files().cloned());
         }
         self.add_inputs(name, &roots);
     }
 
+    /// Records the files that these roots lead to, and those that the config file names.
     fn add_inputs(&mut self, name: &str, roots: &[PathBuf]) {
         let mut inputs = self.graph.inputs(roots);
-        inputs
-            .files
-            .extend(self.config.named_files(name).into_iter().filter(|file| file.is_file()));
+        let from_config = self.config.named_files(name).into_iter().filter(|file| file.is_file());
+        inputs.files.extend(from_config);
+
         let inputs = self.with_shared(inputs);
         self.inputs.insert(name.to_owned(), inputs);
     }
 
+    /// Returns the files of a release, relative to the top of the repository.
     pub(super) fn inputs_of(&mut self, release: &Listed) -> Inputs {
         let inputs = self.graph.of_release(release);
         self.with_shared(inputs)
     }
 
-    /// Adds the files of `--with` and `--values`, and names all from the top of the repository.
+    /// Adds the files of `--with` and `--values`, and makes all paths relative to the top of the
+    /// repository.
     fn with_shared(&mut self, mut inputs: Inputs) -> Inputs {
-        inputs.files.append(
-            &mut self
-                .graph
-                .inputs(&self.asked.what.shared_files().cloned().collect::<Vec<_>>())
-                .files,
-        );
-        Inputs {
-            files: inputs
-                .files
-                .iter()
-                .filter_map(|file| self.version.in_repository(file))
-                .collect(),
-            ..inputs
-        }
+        let shared: Vec<PathBuf> = self.asked.what.shared_files().cloned().collect();
+        inputs.files.extend(self.graph.inputs(&shared).files);
+
+        let files =
+            inputs.files.iter().filter_map(|file| self.version.in_repository(file)).collect();
+        Inputs { files, ..inputs }
     }
 
-    /// The names of its candidates, without those that have the same inputs in the other version.
+    /// Returns the names of the candidates to render: those that the user named, and those that
+    /// cannot be shown to be equal in the `other` version.
     pub(super) fn touched(&self, other: &Self, diff: &Diff) -> BTreeSet<String> {
-        let has_same_config = self.settings() == other.settings();
-        let declaring: BTreeSet<PathBuf> = self
-            .graph
-            .releases
-            .iter()
-            .filter_map(|one| self.version.in_repository(&one.file))
-            .collect();
-        // Its Redis may use an object that another deployment makes.
-        let shared = diff.objects.iter().filter(|object| {
-            ["ConfigMap", "Secret", "PersistentVolumeClaim"].contains(&object.kind())
-        });
-        let shared: BTreeSet<&str> = shared.map(Object::name).collect();
-        let names_one = |file: &PathBuf| {
-            let text = fs::read_to_string(self.version.top.join(file));
-            text.is_ok_and(|text| {
-                mentions_redis(&text) && shared.iter().any(|name| text.contains(*name))
-            })
-        };
-        let taken_over = self.folders_with_changed_declaration(diff);
-        let is_proven = |name: &String, candidate: &Candidate| {
-            let Inputs { files, may_be_more } = &self.inputs[name];
-            // These may use a file or an object from anywhere, and cost little to read.
-            let is_plain = matches!(candidate.kind, Kind::Manifests | Kind::Compose)
-                && candidate.stands_alone()
-                && files.is_disjoint(&declaring);
-            let is_same = |same: &Candidate| {
-                same.stands_alone() == candidate.stands_alone()
-                    && other.inputs[name].files == *files
-            };
-            !is_plain
-                && !may_be_more
-                && !normal(candidate.path()).ancestors().any(|above| taken_over.contains(above))
-                && other.survey.candidates.get(name).is_some_and(is_same)
-                && !files.iter().any(|file| {
-                    diff.changes(file)
-                        || !shared.is_empty() && candidate.stands_alone() && names_one(file)
-                })
-        };
-        let is_shared = |candidate: &Candidate| {
-            self.asked.what.shared_files().any(|file| normal(file) == normal(candidate.path()))
-        };
-        let is_touched = |(name, candidate): &(&String, &Candidate)| {
-            self.asked.what.names_given().contains(name)
-                || !(is_shared(candidate) || has_same_config && is_proven(name, candidate))
-        };
-        self.survey.candidates.iter().filter(is_touched).map(|(name, _)| name.clone()).collect()
+        let has_same_settings = self.settings() == other.settings();
+        let check = TouchCheck::new(self, other, diff);
+
+        let mut names = BTreeSet::new();
+        for (name, candidate) in &self.survey.candidates {
+            let is_given = self.asked.what.names_given().contains(name);
+            let is_untouched = || has_same_settings && check.is_untouched(name, candidate);
+            if is_given || !(self.is_shared_file(candidate) || is_untouched()) {
+                names.insert(name.clone());
+            }
+        }
+        names
     }
 
-    /// The folders that hold their own declaration, if a file beside that changed. With its first
-    /// patch it takes over their deployments.
+    /// Whether the candidate is itself a file of `--with` or `--values`.
+    fn is_shared_file(&self, candidate: &Candidate) -> bool {
+        self.asked.what.shared_files().any(|file| normal(file) == normal(candidate.path()))
+    }
+
+    /// Returns the folders that contain the declaration of their own release, if a file beside that
+    /// declaration changed. With its first patch, such a release takes over the folder's
+    /// deployments.
     fn folders_with_changed_declaration(&self, diff: &Diff) -> BTreeSet<&Path> {
-        let changed =
-            self.inputs.values().flat_map(|inputs| &inputs.files).filter(|file| diff.changes(file));
-        let changed: BTreeSet<Option<&Path>> = changed.map(|file| file.parent()).collect();
-        let is_changed = |one: &&Listed| {
-            self.version
-                .in_repository(&one.file)
-                .is_some_and(|file| changed.contains(&file.parent()))
-        };
-        let releases = self.graph.releases.iter().filter(|one| one.is_folder).filter(is_changed);
-        releases
-            .flat_map(|one| {
-                one.folders
-                    .iter()
-                    .map(PathBuf::as_path)
-                    .filter(move |folder| one.file.starts_with(folder))
-            })
-            .collect()
+        let files = self.inputs.values().flat_map(|inputs| &inputs.files);
+        let changed_folders: BTreeSet<Option<&Path>> =
+            files.filter(|file| diff.changes(file)).map(|file| file.parent()).collect();
+
+        let mut folders = BTreeSet::new();
+        for release in self.graph.releases.iter().filter(|release| release.is_folder) {
+            let Some(declaration) = self.version.in_repository(&release.file) else { continue };
+            if changed_folders.contains(&declaration.parent()) {
+                let applied = release.folders.iter().map(PathBuf::as_path);
+                folders.extend(applied.filter(|folder| release.file.starts_with(folder)));
+            }
+        }
+        folders
     }
 
-    /// What the config file adds to every run. The programs of both versions may be those of the
-    /// base.
+    /// Returns a digest of the settings that the config file adds to every run.
     pub(super) fn settings(&self) -> String {
-        let programs = self.config.images.iter().map(|(image, program)| {
-            (image, program.strip_prefix(&self.version.top_of_base).unwrap_or(program))
-        });
-        digest((programs.collect::<Vec<_>>(), &self.config.uses))
+        let mut programs = Vec::new();
+        for (image, program) in &self.config.images {
+            // Both versions may use the programs of the base.
+            let program = program.strip_prefix(&self.version.top_of_base).unwrap_or(program);
+            programs.push((image, program));
+        }
+        digest((programs, &self.config.uses))
     }
 
-    /// Renders the named manifests and these candidates, with these of their releases.
+    /// Renders the selected names and these candidates. Of their releases, only the given ones are
+    /// rendered.
     pub(super) async fn render(
         &mut self,
         candidates: &BTreeSet<String>,
         releases: &BTreeSet<String>,
     ) {
         self.version.selected = releases.iter().cloned().collect();
-        let what = self.version.what(self.asked);
-        let mut all = BTreeMap::new();
-        for found in self.survey.load(candidates, &what.load_options(&self.config)).await {
-            all.insert(found.name.clone(), self.load(&what, &found.name, Some(found.loaded)).await);
+        let selection = self.version.what(self.asked);
+
+        let mut rendered = BTreeMap::new();
+        for deployment in self.survey.load(candidates, &selection.load_options(&self.config)).await
+        {
+            let result = self.load(&selection, &deployment.name, Some(deployment.loaded)).await;
+            rendered.insert(deployment.name.clone(), result);
         }
         for name in &self.named {
-            all.insert(name.clone(), self.load(&what, name, None).await);
+            rendered.insert(name.clone(), self.load(&selection, name, None).await);
         }
-        self.rendered = all;
+        self.rendered = rendered;
     }
 
-    /// Renders a system or a path, unless it is `loaded` already.
+    /// Renders a system or a path. `loaded` has its objects if they were rendered already.
     pub(super) async fn load(
         &self,
-        what: &Selection,
+        selection: &Selection,
         name: &str,
         loaded: Option<Result<(ManifestSet, Releases), ManifestError>>,
     ) -> Result<Rendered, Problem> {
-        let is_refused = |path: &&PathBuf| {
-            !self.asked.what.manifests.contains(path) && !what.trust.admits_path(path)
-        };
-        if let Some(path) = self.config.systems.files(name).into_iter().find(is_refused) {
-            return Err(anyhow::anyhow!(what.trust.refuse_path(path)).into());
+        for path in self.config.systems.files(name) {
+            if !self.asked.what.manifests.contains(path) && !selection.trust.admits_path(path) {
+                return Err(anyhow::anyhow!(selection.trust.refuse_path(path)).into());
+            }
         }
 
         // A selected guarantee may belong to another system, or to the other version.
-        let mut what = what.clone();
+        let mut selection = selection.clone();
         if self.config.systems.sources.contains_key(name) {
-            what.guarantees.clear();
+            selection.guarantees.clear();
         }
-        let subject = what.subject_of(name, &self.config, &self.version.program)?;
+        let subject = selection.subject_of(name, &self.config, &self.version.program)?;
         let subject =
             subject.ok_or_else(|| Problem::usage(format!("{name} names nothing to test")))?;
-        record_scripts(&subject.system, &what.trust);
+        record_scripts(&subject.system, &selection.trust);
         if let Some(loaded) = loaded {
             subject.take(&subject.system.manifests, loaded).await;
         }
-        // What the base reaches is recorded now, before the change is rendered.
+
+        // Rendering the variants records what the base reaches, before the change is rendered.
         variants_of(&subject).await;
         match subject.manifests().await {
             Ok(set) => Ok(Rendered { subject, set }),
@@ -301,7 +265,7 @@ impl<'a> Side<'a> {
         }
     }
 
-    /// What became of the releases of each deployment.
+    /// Returns the name and the releases of each rendered deployment.
     pub(super) fn releases(&self) -> impl Iterator<Item = (&String, &Releases)> {
         self.rendered.iter().filter_map(|(name, rendered)| {
             Some((name, rendered.as_ref().ok()?.subject.releases()?))
@@ -309,67 +273,174 @@ impl<'a> Side<'a> {
     }
 }
 
-/// The variants of the config file, and the overlays that the steps name. The scenarios that use
-/// one report why it has no objects.
-pub(super) async fn variants_of(subject: &Subject) -> BTreeMap<String, Option<Arc<ManifestSet>>> {
-    let mut all = BTreeMap::new();
-    if !subject.config.systems.sources.contains_key(&subject.system.name) {
-        return all;
+/// Decides from the files alone whether a candidate is equal in both versions.
+struct TouchCheck<'c, 'a> {
+    side: &'c Side<'a>,
+    other: &'c Side<'a>,
+    diff: &'c Diff,
+    /// The files that declare releases.
+    declarations: BTreeSet<PathBuf>,
+    /// The names of the edited objects of the [`SHARED_KINDS`].
+    edited_names: BTreeSet<&'c str>,
+    /// The folders whose deployments a release may have taken over.
+    taken_over: BTreeSet<&'c Path>,
+}
+
+impl<'c, 'a> TouchCheck<'c, 'a> {
+    fn new(side: &'c Side<'a>, other: &'c Side<'a>, diff: &'c Diff) -> Self {
+        let releases = side.graph.releases.iter();
+        let declarations =
+            releases.filter_map(|release| side.version.in_repository(&release.file)).collect();
+        let shared = diff.objects.iter().filter(|object| SHARED_KINDS.contains(&object.kind()));
+        let edited_names = shared.map(Object::name).collect();
+        let taken_over = side.folders_with_changed_declaration(diff);
+        Self { side, other, diff, declarations, edited_names, taken_over }
     }
-    let guarantees = subject.system.documents.iter().flat_map(|document| &document.guarantees);
-    let steps =
-        guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps);
-    let arguments: BTreeSet<&str> = steps.flat_map(|step| step.value.split(['"', '\''])).collect();
+
+    /// Whether it is certain that the change does not affect this candidate.
+    fn is_untouched(&self, name: &str, candidate: &Candidate) -> bool {
+        let inputs = &self.side.inputs[name];
+        let files = &inputs.files;
+
+        // Plain manifests and Compose files may use a file or an object from anywhere, and cost
+        // little to read.
+        let is_plain = matches!(candidate.kind, Kind::Manifests | Kind::Compose)
+            && candidate.stands_alone()
+            && files.is_disjoint(&self.declarations);
+        if is_plain || inputs.may_be_more {
+            return false;
+        }
+
+        let path = normal(candidate.path());
+        if path.ancestors().any(|folder| self.taken_over.contains(folder)) {
+            return false;
+        }
+
+        let Some(counterpart) = self.other.survey.candidates.get(name) else { return false };
+        let has_same_files = counterpart.stands_alone() == candidate.stands_alone()
+            && self.other.inputs[name].files == *files;
+        has_same_files && !files.iter().any(|file| self.is_affected(file, candidate))
+    }
+
+    /// Whether a file of the candidate changes, or names an edited object that its Redis may use.
+    fn is_affected(&self, file: &Path, candidate: &Candidate) -> bool {
+        if self.diff.changes(file) {
+            return true;
+        }
+        if self.edited_names.is_empty() || !candidate.stands_alone() {
+            return false;
+        }
+
+        let Ok(text) = fs::read_to_string(self.side.version.top.join(file)) else { return false };
+        mentions_redis(&text) && self.edited_names.iter().any(|name| text.contains(*name))
+    }
+}
+
+/// Renders the variants of a system: those of the config file, and the overlays that its steps
+/// name.
+///
+/// A variant that cannot be rendered is `None`. The scenarios that use it report why.
+pub(super) async fn variants_of(subject: &Subject) -> BTreeMap<String, Option<Arc<ManifestSet>>> {
+    let mut variants = BTreeMap::new();
+    if !subject.config.systems.sources.contains_key(&subject.system.name) {
+        return variants;
+    }
+
+    let arguments: BTreeSet<&str> =
+        steps_of(&subject.system).flat_map(|step| step.value.split(['"', '\''])).collect();
     for name in subject.variant_names().into_iter().chain(["compose".to_owned()]) {
         let is_used =
             subject.parts.variants.contains_key(&name) || arguments.contains(name.as_str());
         if is_used && let Variant::Overlay(_, set) = subject.variant(&name).await {
-            all.insert(name, set.ok());
+            variants.insert(name, set.ok());
         }
     }
-    all
+    variants
 }
 
-fn survey(
+fn is_system(name: &str, config: &Config) -> bool {
+    config.systems.own.contains_key(name) || config.built_ins.find(name).is_some()
+}
+
+/// Returns the names to render that the survey does not cover: systems, charts, and paths in which
+/// it found nothing. Without `given` names, these are all systems of the config file.
+fn names_outside_survey(
+    given: &[String],
+    selection: &Selection,
+    config: &Config,
+    survey: &Survey,
+    listing: &LoadOptions,
+) -> Vec<String> {
+    if given.is_empty() {
+        return config.systems.sources.keys().cloned().collect();
+    }
+
+    let mut names = Vec::new();
+    for name in given {
+        let path = Path::new(name);
+        let is_wanted = if is_system(name, config) {
+            config.systems.sources.contains_key(name)
+        } else if has_candidate_within(survey, path) {
+            false
+        } else {
+            path.under(listing.root()).exists() || selection.is_chart(name)
+        };
+        if is_wanted {
+            names.push(name.clone());
+        }
+    }
+    names
+}
+
+fn has_candidate_within(survey: &Survey, folder: &Path) -> bool {
+    let mut paths = survey.candidates.values().flat_map(|candidate| &candidate.paths);
+    paths.any(|path| normal(path).starts_with(normal(folder)))
+}
+
+/// Finds the candidates in these paths, or in the whole repository.
+fn take_survey(
     version: &Version,
     paths: &[PathBuf],
-    is_whole: bool,
+    is_whole_repository: bool,
     options: &LoadOptions,
 ) -> Result<Survey, ManifestError> {
-    let (mut survey, (here, absent)) = (
-        Survey::default(),
-        paths.iter().cloned().partition::<Vec<_>, _>(|path| path.under(options.root()).exists()),
-    );
-    // A path that only the other version has may have another name in this one.
-    if is_whole || absent.iter().any(|path| version.other.join(path).exists()) {
-        let is_given =
-            |path: &Path| here.iter().any(|given| normal(path).starts_with(normal(given)));
-        survey.add_repository(options, |found| {
-            is_whole || !version.other.join(found.path()).exists() && !is_given(found.path())
+    let (present, absent): (Vec<PathBuf>, Vec<PathBuf>) =
+        paths.iter().cloned().partition(|path| path.under(options.root()).exists());
+    let is_in_other_version = |path: &Path| version.other.join(path).exists();
+    let is_given =
+        |path: &Path| present.iter().any(|given| normal(path).starts_with(normal(given)));
+
+    let mut survey = Survey::default();
+    if is_whole_repository {
+        survey.add_repository(options, |_| true)?;
+    } else if absent.iter().any(|path| is_in_other_version(path)) {
+        // A path that only the other version has may have another name in this one.
+        survey.add_repository(options, |candidate| {
+            !is_in_other_version(candidate.path()) && !is_given(candidate.path())
         })?;
     }
-    survey.add_paths(&here, options)?;
+    survey.add_paths(&present, options)?;
     Ok(survey)
 }
 
-/// Admits the shell scripts of a system of the base.
+/// Records the shell scripts of a system, so that those of the base are allowed to run.
 fn record_scripts(system: &System, trust: &Trust) {
-    let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
-    let steps =
-        guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps);
     let mut scripts = Vec::new();
     let mut paths = BTreeSet::new();
-    for step in steps {
+    for step in steps_of(system) {
         if Property::RunsDocString.is_of(step) {
             scripts.extend(step.docstring.clone());
         }
         if let Some(command) = Property::RunsLocalCommand.first_argument(step) {
-            // The whole step is admitted, with its repetitions.
+            // The whole step is allowed, including its number of repetitions.
             scripts.push(step.value.clone());
             paths.extend(paths_of_command(command));
         }
     }
     trust.record_named(paths);
+
     scripts.extend(procedures(system, trust.root()).into_iter().map(|procedure| procedure.script));
-    scripts.iter().for_each(|script| trust.record_script(script));
+    for script in &scripts {
+        trust.record_script(script);
+    }
 }

@@ -1,5 +1,7 @@
-//! What Redis needs of a rendered deployment, in the form in which two versions are compared and
-//! run.
+//! Reduces a rendered deployment to the parts that matter for Redis.
+//!
+//! The result has the digests by which two versions are compared, and the arguments with which
+//! `verify` runs one of them.
 
 use super::{
     digest::digest,
@@ -14,401 +16,510 @@ use crate::{
         applications::Applications,
         compose,
         inventory::{Candidate, Kind},
-        pointer,
+        operator, pointer,
     },
-    plan::spec::{Document, Guarantee, Scenario, System},
-    scenario::{case::Case, selection::Selection},
+    plan::spec::{Document, Guarantee, Scenario},
+    scenario::{
+        case::{Case, Subject},
+        selection::Selection,
+    },
     survival::{
         Event,
         run::{peers, unmet_need},
     },
 };
+use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-/// What a version has under the name of a set.
+/// The labels that change with each release of an application.
+const VERSION_LABELS: [&str; 2] = ["app.kubernetes.io/version", "helm.sh/chart"];
+
+/// The objects of each variant of a system, by its name. `None` if it cannot be rendered.
+type RenderedVariants = BTreeMap<String, Option<Arc<ManifestSet>>>;
+
+/// One version of a deployment or system.
 #[derive(Clone, Debug)]
 pub(super) struct State {
-    /// Equal if nothing that Redis needs differs.
+    /// A digest that is equal in both versions if nothing that Redis needs differs.
     pub(super) content: String,
-    /// Cache key: the content with its line numbers.
+    /// A digest of the content with its line numbers, for the verdict cache.
     pub(super) places: String,
-    /// The content without the objects: features, programs, clients and variants.
+    /// A digest of the content without the objects: features, programs, clients and variants.
     pub(super) surroundings: String,
-    /// What Redis needs.
+    /// The objects that Redis needs.
     pub(super) needed: ManifestSet,
-    /// What an upgrade starts from: that, the clients with their variables, and the Secrets that a
-    /// chart may look up.
+    /// The objects that an upgrade starts from: the needed ones, the clients with their variables,
+    /// and the Secrets that a chart may look up.
     pub(super) running: ManifestSet,
-    /// What `verify` takes for it.
+    /// The name to pass to `verify`.
     pub(super) name: String,
-    /// The paths that were read, as `verify` takes them.
+    /// The paths that were read, as arguments of `verify`.
     pub(super) paths: Vec<String>,
-    /// Files from outside these paths.
+    /// Additional files from outside these paths, for `--with`.
     pub(super) with: Vec<PathBuf>,
-    /// The further `--set` and `--values` of a variant of a chart.
+    /// For a variant of a chart, the additional `--set` arguments.
     pub(super) switches: Vec<String>,
+    /// For a variant of a chart, the additional `--values` file.
     pub(super) values: Option<PathBuf>,
-    /// How `verify` reads its paths, if they are those of a system or its variant.
+    /// The flags with which `verify` reads the paths, if they are those of a system or its variant.
     pub(super) form: Option<Selection>,
-    /// `verify` takes it as a system, and not as a path.
+    /// Whether `verify` runs it as a system, and not as a path.
     pub(super) has_guarantees: bool,
     /// The files that its scenarios can read.
     pub(super) files: Files,
-    /// The files that its variants are made from, and that its shell steps use.
+    /// The files that its variants are made from, and those that its shell steps use.
     pub(super) required_files: BTreeSet<PathBuf>,
-    /// The objects of the variants that they use.
+    /// The objects of the variants that its scenarios use.
     pub(super) variants: BTreeMap<String, Arc<ManifestSet>>,
-    /// `verify` needs its paths and [`Self::arguments`]; its name is not enough.
+    /// Whether `verify` needs the paths and [`Self::arguments`], because the name is not enough.
     pub(super) needs_arguments: bool,
-    /// The hashes of what Redis needs, as an installation and as an upgrade applies it.
+    /// A digest of the needed objects, both as an installation and as an upgrade applies them.
     pub(super) hashes: String,
     /// The workloads that run Redis.
     pub(super) redis: BTreeSet<String>,
-    /// The claims that they mount.
+    /// The claims that these workloads mount.
     pub(super) claims: BTreeSet<String>,
-    /// Those that are caches by their own and all their clients' settings, each with whether it
-    /// saves snapshots.
+    /// The Redis workloads that are caches by their own and all their clients' settings, each with
+    /// whether it saves snapshots.
     pub(super) evident_caches: BTreeMap<ObjectKey, bool>,
-    /// Objects that they need and the set does not have.
+    /// The objects that Redis needs and the deployment does not have.
     pub(super) missing: BTreeSet<ObjectKey>,
-    /// What Redis needs as an upgrade applies it, if that differs.
+    /// The needed objects as an upgrade applies them, if that differs from an installation.
     pub(super) upgraded: Option<ManifestSet>,
-    /// All its objects, and its releases.
+    /// All objects and releases of the deployment.
     pub(super) rendered: Rendered,
     pub(super) applications: Arc<Applications>,
 }
 
-/// All that a cached verdict depends on. Its findings point to lines.
-#[derive(Hash)]
-struct CacheKey<'a> {
-    content: &'a str,
-    features: &'a [String],
-    fields: Vec<Vec<&'a String>>,
-    connections: Vec<(&'a [String], &'a str)>,
-    values: Option<Vec<Vec<(String, bool)>>>,
-    lines: Vec<(&'a Path, u64, u64)>,
-}
-
-fn line<'p>(place: &'p Place, version: &Version) -> (&'p Path, u64, u64) {
-    (version.portable(&place.file), place.line, place.column)
-}
-
-fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &Version) -> String {
-    let of_scenario = |scenario: &Arc<Scenario>| {
-        let Scenario { name, place, steps, tags } = scenario.as_ref();
-        let steps = steps.with_roles().enumerate().map(|(index, (step, role))| {
-            let lines = scenario.lines(index);
-            let lines: Vec<_> = lines
-                .iter()
-                .map(|written| (written.step(), line(&written.place, version)))
-                .collect();
-            digest((
-                lines,
-                role,
-                step.ty,
-                &step.value,
-                &step.docstring,
-                step.table.as_ref().map(|table| &table.rows),
-            ))
-        });
-        digest((name, line(place, version), steps.collect::<Vec<_>>(), tags))
-    };
-    let of_guarantee = |Guarantee { id, promise, reasoning, scenarios }: &Guarantee| {
-        digest((id, promise, reasoning, scenarios.iter().map(of_scenario).collect::<Vec<_>>()))
-    };
-    digest((name, version.portable(path), guarantees.iter().map(of_guarantee).collect::<Vec<_>>()))
-}
-
 impl State {
-    /// `None` without a Redis that can run on the target.
+    /// Returns `None` if the deployment has no Redis that can run on the target.
+    ///
+    /// With a `candidate`, the manifests of a system count as a plain deployment: only the events
+    /// run on them.
     pub(super) async fn of(
         side: &Side<'_>,
         rendered: &Rendered,
         candidate: Option<&Candidate>,
     ) -> Option<Self> {
         let Rendered { subject, set: whole } = rendered;
-        let (System { name, .. }, images, runs_operators) =
-            (&subject.system, side.settings(), !side.asked.what.is_local);
+        let has_guarantees = is_system(subject) && candidate.is_none();
         let roles = Roles::of(whole);
-        let resources: Vec<_> = subject
-            .untested()
-            .iter()
-            .filter(|_| runs_operators)
-            .filter_map(|one| one.resource(whole))
-            .collect();
-        let is_system = subject.config.systems.sources.contains_key(name);
-        // With a candidate, only the events run on the manifests of a system.
-        let has_guarantees = is_system && candidate.is_none();
+        let resources = operator_resources(side, rendered);
         let variants = if has_guarantees { variants_of(subject).await } else { BTreeMap::new() };
-        // One that cannot be read may have a Redis.
-        let is_in_variant = variants
-            .values()
-            .any(|set| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()));
-        if roles.redis.is_empty() && resources.is_empty() && !is_in_variant {
+        if roles.redis.is_empty() && resources.is_empty() && !may_have_redis(&variants) {
             return None;
         }
-        let (mut needed, applications) = (whole.relevant(&roles), subject.applications().await);
-        for object in resources.iter().flat_map(|resource| {
-            crate::manifest::operator::named_by(resource, &whole.objects).chain([*resource])
-        }) {
-            if needed.set.get(&object.key()).is_none() {
-                needed.set.objects.push(object.clone());
-            }
-        }
+
+        let mut needed = whole.relevant(&roles);
+        let applications = subject.applications().await;
+        add_resources(&mut needed.set, &resources, whole);
         let upgraded = subject.upgraded().await;
-        // Guarantees may judge any field, and a client that restarts in an upgrade may get another
-        // password than Redis has.
-        let secrets =
-            |set: &ManifestSet| set.of_kind("Secret").map(Object::hash).collect::<BTreeSet<_>>();
+
+        // Guarantees may judge any field. And if an upgrade changes a Secret, a client that
+        // restarts may get another password than Redis has.
         let is_exact = candidate.is_none()
-            || upgraded.as_ref().is_some_and(|set| secrets(set) != secrets(&needed.set));
-        let compared = |set: &ManifestSet| {
+            || upgraded
+                .as_ref()
+                .is_some_and(|set| secret_hashes(set) != secret_hashes(&needed.set));
+        let comparable = |set: &ManifestSet| {
             if is_exact { set.clone() } else { without_versions(set, &applications) }
         };
-        let hashes = digest((
-            compared(&needed.set.with_annotated_lives()).hashes(),
-            upgraded.as_ref().map(|set| compared(set).hashes()),
-        ));
-        let clients = Applications::of_set(&compared(whole)).fingerprint()
+        let as_installed = comparable(&needed.set.with_annotated_lives()).hashes();
+        let as_upgraded = upgraded.as_ref().map(|set| comparable(set).hashes());
+        let hashes = digest((as_installed, as_upgraded));
+
+        let clients = Applications::of_set(&comparable(whole)).fingerprint()
             + &subject.workers().await.fingerprint();
-        // A policy may select a client by its version.
-        let faults =
-            applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
-        let features: Vec<String> = subject
-            .system
-            .documents
-            .iter()
-            .map(|document| digest_of_feature(document, side.version))
-            .collect();
-        let mut files = Files::new();
-        let mut required_files = BTreeSet::new();
-        let mut read_by_steps = None;
-        if has_guarantees {
-            let of_shell = runbook::shell_files(subject, side.version, &side.listing);
-            let of_variants = inputs::of_variants(
-                subject,
-                &Vec::from_iter(variants.keys()),
-                side.version,
-                &side.listing,
-            )
-            .await;
-            files = inputs::files(subject, side.version, &of_shell);
-            required_files = of_shell
-                .required
-                .union(&of_variants)
-                .filter_map(|file| side.version.in_repository(file))
-                .collect();
-            // Steps may read any object. Their features are compared scenario by scenario.
-            read_by_steps = Some(digest((
-                whole.with_annotated_lives().hashes(),
-                &files,
-                subject.config.read_by_steps(name),
-            )));
-        }
-        let of_variants: Vec<_> = variants
-            .iter()
-            .map(|(name, set)| (name, set.as_ref().map(|set| set.with_annotated_lives().hashes())))
-            .collect();
-        let surroundings = digest((images, clients, faults, read_by_steps, of_variants));
-        let content = digest((&hashes, &surroundings));
-        let read = if has_guarantees { whole.as_ref() } else { &needed.set };
-        let lines = read.objects.iter().flat_map(|object| object.places.values());
-        let lines = lines.chain(applications.connections.iter().map(|one| &one.place));
-        let lines =
-            lines.chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
-        let places = digest(CacheKey {
-            content: &content,
-            features: if is_system && !has_guarantees { &[] } else { &features },
-            fields: needed
-                .set
-                .objects
-                .iter()
-                .map(|object| object.places.keys().collect())
-                .collect(),
-            connections: applications
-                .connections
-                .iter()
-                .map(|one| (&one.clients[..], &*one.setting))
-                .collect(),
-            values: subject.releases().map(Releases::values),
-            lines: lines.map(|place| line(place, side.version)).collect(),
-        });
-        let redis: Vec<&ObjectKey> =
-            roles.redis.iter().map(|redis| &redis.server.id.workload).collect();
-        let claims = redis.iter().flat_map(|key| claims(whole, key)).collect();
-        let redis = redis
-            .into_iter()
-            .map(ToString::to_string)
-            .chain(resources.iter().map(|resource| resource.key().to_string()))
-            .collect();
-        let text = |path: &PathBuf| path.display().to_string();
-        let paths: Vec<String> = candidate
-            .map_or(subject.paths(), |candidate| candidate.paths.as_slice())
-            .iter()
-            .map(text)
-            .collect();
-        let with = candidate.map(|candidate| candidate.with.clone()).unwrap_or_default();
-        let caches = roles.redis.iter().filter(|one| applications.evident_cache(one).is_some());
-        Some(Self {
-            evident_caches: caches
-                .map(|one| (one.server.id.workload.clone(), !one.server.config.saves().is_empty()))
-                .collect(),
-            upgraded,
-            rendered: rendered.clone(),
-            applications: Arc::clone(&applications),
-            name: candidate.and(paths.last()).unwrap_or(name).clone(),
-            needs_arguments: !with.is_empty()
-                || candidate
-                    .is_some_and(|candidate| candidate.kind == Kind::Compose || paths.len() > 1),
+        let of_steps = if has_guarantees {
+            FilesOfSteps::find(side, rendered, &variants).await
+        } else {
+            FilesOfSteps::default()
+        };
+        let surroundings = digest((
+            side.settings(),
+            clients,
+            // A policy may select a client by its version.
+            fault_count(&applications),
+            of_steps.digest,
+            variant_hashes(&variants),
+        ));
+
+        let paths = verify_paths(subject, candidate);
+        let mut state = Self {
+            content: digest((&hashes, &surroundings)),
+            places: String::new(),
+            surroundings,
+            hashes,
+            name: verify_name(subject, candidate, &paths),
+            needs_arguments: candidate.is_some_and(needs_arguments),
             paths,
-            with,
+            with: candidate.map(|candidate| candidate.with.clone()).unwrap_or_default(),
             switches: Vec::new(),
             values: None,
             form: None,
             has_guarantees,
-            files,
-            required_files,
+            files: of_steps.readable,
+            required_files: of_steps.required,
             variants: variants.into_iter().filter_map(|(name, set)| Some((name, set?))).collect(),
-            surroundings,
-            hashes,
-            content,
-            places,
-            redis,
-            claims,
-            running: running(whole, &needed.set, applications.client_objects(whole)),
+            redis: redis_names(&roles, &resources),
+            claims: claims_of_redis(&roles, whole),
+            evident_caches: evident_caches(&roles, &applications),
+            running: running_objects(whole, &needed.set, &applications),
             missing: needed.missing,
             needed: needed.set,
+            upgraded,
+            rendered: rendered.clone(),
+            applications,
+        };
+        state.places = state.digest_with_lines(side.version);
+        Some(state)
+    }
+
+    /// Returns the digest of the [`CacheKey`].
+    fn digest_with_lines(&self, version: &Version) -> String {
+        let Rendered { subject, set: whole } = &self.rendered;
+        let connections = &self.applications.connections;
+
+        // The features of a system do not run if it is tested as a plain deployment.
+        let mut features = Vec::new();
+        if self.has_guarantees || !is_system(subject) {
+            for document in &subject.system.documents {
+                features.push(digest_of_feature(document, version));
+            }
+        }
+
+        let read = if self.has_guarantees { whole.as_ref() } else { &self.needed };
+        let places = read
+            .objects
+            .iter()
+            .flat_map(|object| object.places.values())
+            .chain(connections.iter().map(|connection| &connection.place))
+            .chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
+        let needed = &self.needed.objects;
+        digest(CacheKey {
+            content: &self.content,
+            features: &features,
+            fields: needed.iter().map(|object| object.places.keys().collect()).collect(),
+            connections: connections
+                .iter()
+                .map(|connection| (&connection.clients[..], &*connection.setting))
+                .collect(),
+            values: subject.releases().map(Releases::values),
+            lines: places.map(|place| portable_place(place, version)).collect(),
         })
     }
 
-    /// The scenarios of its guarantees, without drafts.
+    /// Returns the scenarios of its guarantees, without drafts.
     pub(super) fn cases(&self) -> Vec<Case> {
         Case::of(std::slice::from_ref(&self.rendered.subject), 1, |_, scenario| {
             self.has_guarantees && !scenario.steps.is_empty()
         })
     }
 
-    /// Whether this Redis has one pod and no peers. For any other name: whether each has.
+    /// Whether the Redis workload of this name has one pod and no peers. If no Redis has the name,
+    /// whether that is true of every Redis.
     pub(super) fn is_single(&self, name: Option<&str>) -> bool {
         let roles = Roles::of(&self.needed);
-        let is_single = |redis| unmet_need(&roles, redis, Event::Failover).is_some();
-        match roles
+        let cannot_fail_over = |redis| unmet_need(&roles, redis, Event::Failover).is_some();
+        let named = roles
             .redis
             .iter()
-            .find(|redis| Some(redis.server.id.workload.to_string().as_str()) == name)
-        {
-            Some(named) => is_single(named),
-            None => !roles.redis.is_empty() && roles.redis.iter().all(is_single),
+            .find(|redis| Some(redis.server.id.workload.to_string().as_str()) == name);
+        match named {
+            Some(redis) => cannot_fail_over(redis),
+            None => !roles.redis.is_empty() && roles.redis.iter().all(cannot_fail_over),
         }
     }
 
-    /// The same as a form of a system, which `verify` reads by these flags.
+    /// Marks this as the manifests of a system or its variant, which `verify` reads with `flags`.
     pub(super) fn into_form(self, name: &str, flags: Selection) -> Self {
         Self { name: name.to_owned(), form: Some(flags), needs_arguments: true, ..self }
     }
 
-    /// The arguments of `verify` that add its files and values.
+    /// Returns the arguments of `verify` that add its files and values.
     pub(super) fn arguments(&self) -> Vec<String> {
         let with = self.with.iter().map(|file| format!("--with={}", file.display()));
+        let switches = self.switches.iter().map(|switch| format!("--set={switch}"));
         let values = self.values.iter().map(|file| format!("--values={}", file.display()));
-        with.chain(self.switches.iter().map(|switch| format!("--set={switch}")))
-            .chain(values)
-            .collect()
+        with.chain(switches).chain(values).collect()
     }
 
-    /// For each Redis workload, what decides its results: without the objects that only other
-    /// servers need.
+    /// Returns for each Redis workload a digest of everything that decides its results. It leaves
+    /// out the objects that only unrelated servers need.
     pub(super) fn by_redis(&self) -> BTreeMap<String, String> {
-        let mut all = BTreeMap::<String, String>::new();
+        let mut digests = BTreeMap::<String, String>::new();
         for set in [&self.needed].into_iter().chain(&self.upgraded) {
             let roles = Roles::of(set);
             for redis in &roles.redis {
-                let (mut own, peers) = (roles.clone(), peers(&roles, redis));
-                own.redis.retain(|other| peers.iter().any(|(peer, _)| peer.id == other.server.id));
-                let text = digest((
-                    set.relevant(&own).set.with_annotated_lives().hashes(),
-                    &self.surroundings,
-                ));
-                all.entry(redis.server.id.workload.to_string()).or_default().push_str(&text);
+                let group = peers(&roles, redis);
+                let mut of_group = roles.clone();
+                of_group
+                    .redis
+                    .retain(|other| group.iter().any(|(peer, _)| peer.id == other.server.id));
+
+                let hashes = set.relevant(&of_group).set.with_annotated_lives().hashes();
+                let workload = redis.server.id.workload.to_string();
+                digests
+                    .entry(workload)
+                    .or_default()
+                    .push_str(&digest((hashes, &self.surroundings)));
             }
         }
-        all
+        digests
     }
 }
 
-/// The set without what each release of an application changes and no event uses: the image tags of
-/// clients, and version labels outside the pods that run.
-fn without_versions(set: &ManifestSet, applications: &Applications) -> ManifestSet {
-    let strip = |object: &Object| {
-        let (mut json, client) = (
-            object.json.clone(),
-            Workload::of(object).filter(|_| applications.only_uses_redis(&object.key())),
-        );
-        let labels = [
-            ("/metadata/labels", !["Pod", "Namespace"].contains(&object.kind())),
-            ("/spec/template/metadata/labels", client.is_some()),
-        ];
-        for (at, _) in labels.into_iter().filter(|(_, is_unused)| *is_unused) {
-            for name in ["app.kubernetes.io/version", "helm.sh/chart"] {
-                pointer::remove(&mut json, &pointer::join(at, name));
+/// The files that the scenarios of a system use.
+#[derive(Default)]
+struct FilesOfSteps {
+    /// The files that the steps can read.
+    readable: Files,
+    /// The files of the variants and of the shell steps, relative to the top of the repository.
+    required: BTreeSet<PathBuf>,
+    /// A digest of all objects, files and settings that the steps can read.
+    digest: Option<String>,
+}
+
+impl FilesOfSteps {
+    async fn find(side: &Side<'_>, rendered: &Rendered, variants: &RenderedVariants) -> Self {
+        let subject = &rendered.subject;
+        let of_shell = runbook::shell_files(subject, side.version, &side.listing);
+        let names = Vec::from_iter(variants.keys());
+        let of_variants = inputs::of_variants(subject, &names, side.version, &side.listing).await;
+
+        let readable = inputs::files(subject, side.version, &of_shell);
+        let required = of_shell
+            .required
+            .union(&of_variants)
+            .filter_map(|file| side.version.in_repository(file))
+            .collect();
+
+        // Steps may read any object. The features are left out here, because they are compared
+        // scenario by scenario.
+        let objects = rendered.set.with_annotated_lives().hashes();
+        let settings = subject.config.read_by_steps(&subject.system.name);
+        let digest = Some(digest((objects, &readable, settings)));
+        Self { readable, required, digest }
+    }
+}
+
+/// Everything that a cached verdict depends on. That includes line numbers, because its findings
+/// point to lines.
+#[derive(Hash)]
+struct CacheKey<'a> {
+    content: &'a str,
+    features: &'a [String],
+    /// The JSON pointers of the fields of each needed object.
+    fields: Vec<Vec<&'a String>>,
+    /// The clients and the setting of each connection.
+    connections: Vec<(&'a [String], &'a str)>,
+    values: Option<Vec<Vec<(String, bool)>>>,
+    lines: Vec<(&'a Path, u64, u64)>,
+}
+
+/// Returns the file, line and column of a place, without the temporary folder.
+fn portable_place<'p>(place: &'p Place, version: &Version) -> (&'p Path, u64, u64) {
+    (version.portable(&place.file), place.line, place.column)
+}
+
+fn digest_of_feature(document: &Document, version: &Version) -> String {
+    let Document { name, path, guarantees } = document;
+    let guarantees: Vec<String> =
+        guarantees.iter().map(|guarantee| digest_of_guarantee(guarantee, version)).collect();
+    digest((name, version.portable(path), guarantees))
+}
+
+fn digest_of_guarantee(guarantee: &Guarantee, version: &Version) -> String {
+    let Guarantee { id, promise, reasoning, scenarios } = guarantee;
+    let scenarios: Vec<String> =
+        scenarios.iter().map(|scenario| digest_of_scenario(scenario, version)).collect();
+    digest((id, promise, reasoning, scenarios))
+}
+
+fn digest_of_scenario(scenario: &Scenario, version: &Version) -> String {
+    let Scenario { name, place, steps, tags } = scenario;
+    let mut step_digests = Vec::new();
+    for (index, (step, role)) in steps.with_roles().enumerate() {
+        let written = scenario.lines(index);
+        let lines: Vec<_> = written
+            .iter()
+            .map(|line| (line.step(), portable_place(&line.place, version)))
+            .collect();
+        let rows = step.table.as_ref().map(|table| &table.rows);
+        step_digests.push(digest((lines, role, step.ty, &step.value, &step.docstring, rows)));
+    }
+    digest((name, portable_place(place, version), step_digests, tags))
+}
+
+/// Whether the config file declares the subject as a system.
+fn is_system(subject: &Subject) -> bool {
+    subject.config.systems.sources.contains_key(&subject.system.name)
+}
+
+/// Returns the custom resources from which an operator makes a Redis. Empty on the local target,
+/// which runs no operators.
+fn operator_resources<'r>(side: &Side<'_>, rendered: &'r Rendered) -> Vec<&'r Object> {
+    if side.asked.what.is_local {
+        return Vec::new();
+    }
+    let untested = rendered.subject.untested();
+    untested.iter().filter_map(|untested| untested.resource(&rendered.set)).collect()
+}
+
+/// Whether a variant has a Redis. One that cannot be read may have one.
+fn may_have_redis(variants: &RenderedVariants) -> bool {
+    variants.values().any(|set| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()))
+}
+
+/// Adds the custom resources, and the objects that they name, to the `needed` objects.
+fn add_resources(needed: &mut ManifestSet, resources: &[&Object], whole: &ManifestSet) {
+    for &resource in resources {
+        for object in operator::named_by(resource, &whole.objects).chain([resource]) {
+            if needed.get(&object.key()).is_none() {
+                needed.objects.push(object.clone());
             }
         }
-        for container in client.into_iter().flat_map(|workload| workload.containers()) {
-            let name = without_tag(container.json["image"].as_str().unwrap_or_default());
-            pointer::set(&mut json, &format!("{}/image", container.pointer), name.into());
+    }
+}
+
+fn secret_hashes(set: &ManifestSet) -> BTreeSet<String> {
+    set.of_kind("Secret").map(Object::hash).collect()
+}
+
+/// Counts the connections of clients that are known to fail.
+fn fault_count(applications: &Applications) -> usize {
+    applications.connections.iter().filter(|connection| connection.fault.is_some()).count()
+}
+
+fn variant_hashes(variants: &RenderedVariants) -> Vec<(&String, Option<BTreeMap<String, String>>)> {
+    variants
+        .iter()
+        .map(|(name, set)| (name, set.as_ref().map(|set| set.with_annotated_lives().hashes())))
+        .collect()
+}
+
+fn verify_paths(subject: &Subject, candidate: Option<&Candidate>) -> Vec<String> {
+    let paths = candidate.map_or(subject.paths(), |candidate| candidate.paths.as_slice());
+    paths.iter().map(|path| path.display().to_string()).collect()
+}
+
+/// Returns the last path of a candidate, or else the name of the subject.
+fn verify_name(subject: &Subject, candidate: Option<&Candidate>, paths: &[String]) -> String {
+    match paths.last() {
+        Some(path) if candidate.is_some() => path.clone(),
+        _ => subject.system.name.clone(),
+    }
+}
+
+fn needs_arguments(candidate: &Candidate) -> bool {
+    !candidate.with.is_empty() || candidate.kind == Kind::Compose || candidate.paths.len() > 1
+}
+
+fn redis_names(roles: &Roles, resources: &[&Object]) -> BTreeSet<String> {
+    let workloads = roles.redis.iter().map(|redis| redis.server.id.workload.to_string());
+    workloads.chain(resources.iter().map(|resource| resource.key().to_string())).collect()
+}
+
+fn claims_of_redis(roles: &Roles, set: &ManifestSet) -> BTreeSet<String> {
+    roles.redis.iter().flat_map(|redis| claims(set, &redis.server.id.workload)).collect()
+}
+
+fn evident_caches(roles: &Roles, applications: &Applications) -> BTreeMap<ObjectKey, bool> {
+    let mut caches = BTreeMap::new();
+    for redis in &roles.redis {
+        if applications.evident_cache(redis).is_some() {
+            let saves_snapshots = !redis.server.config.saves().is_empty();
+            caches.insert(redis.server.id.workload.clone(), saves_snapshots);
         }
-        Object::made(json, object.place.clone())
-    };
-    ManifestSet { objects: set.objects.iter().map(strip).collect(), remarks: Vec::new() }
+    }
+    caches
 }
 
-/// An image without its tag and its digest.
-pub(super) fn without_tag(image: &str) -> &str {
-    let image = image.split('@').next().unwrap_or(image);
-    image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name)
-}
-
-fn running(
+/// Returns the objects that an upgrade starts from: the needed ones, the clients and all Secrets.
+fn running_objects(
     whole: &ManifestSet,
     needed: &ManifestSet,
-    mut keys: BTreeSet<ObjectKey>,
+    applications: &Applications,
 ) -> ManifestSet {
+    let mut keys = applications.client_objects(whole);
     keys.extend(needed.objects.iter().chain(whole.of_kind("Secret")).map(Object::key));
-    ManifestSet {
-        objects: whole
-            .objects
-            .iter()
-            .filter(|object| keys.contains(&object.key()))
-            .cloned()
-            .collect(),
-        remarks: Vec::new(),
+
+    let objects = whole.objects.iter().filter(|object| keys.contains(&object.key()));
+    ManifestSet { objects: objects.cloned().collect(), remarks: Vec::new() }
+}
+
+/// Returns the objects without the fields that each release of an application changes and no event
+/// uses: the image tags of clients, and the version labels outside the pods that run.
+fn without_versions(set: &ManifestSet, applications: &Applications) -> ManifestSet {
+    let mut objects = Vec::new();
+    for object in &set.objects {
+        let mut json = object.json.clone();
+        if !["Pod", "Namespace"].contains(&object.kind()) {
+            remove_version_labels(&mut json, "/metadata/labels");
+        }
+        if let Some(client) = Workload::of(object)
+            && applications.only_uses_redis(&object.key())
+        {
+            remove_version_labels(&mut json, "/spec/template/metadata/labels");
+            strip_image_tags(&mut json, client);
+        }
+        objects.push(Object::made(json, object.place.clone()));
+    }
+    ManifestSet { objects, remarks: Vec::new() }
+}
+
+fn remove_version_labels(json: &mut Value, labels_pointer: &str) {
+    for label in VERSION_LABELS {
+        pointer::remove(json, &pointer::join(labels_pointer, label));
     }
 }
 
-/// The claims of a workload's pods, by the names that they have on a cluster.
+/// Removes the tags and digests of all images in `json`, which is a copy of the workload's JSON.
+pub(super) fn strip_image_tags(json: &mut Value, workload: Workload<'_>) {
+    for container in workload.containers() {
+        let image = without_tag(container.json["image"].as_str().unwrap_or_default());
+        pointer::set(json, &format!("{}/image", container.pointer), image.into());
+    }
+}
+
+/// Returns the name of an image without its tag and its digest.
+pub(super) fn without_tag(image: &str) -> &str {
+    let image = image.split('@').next().unwrap_or(image);
+    match image.rsplit_once(':') {
+        // A colon before a slash begins the port of a registry.
+        Some((name, tag)) if !tag.contains('/') => name,
+        _ => image,
+    }
+}
+
+/// Returns the claims of a workload's pods, by the names that they have in a cluster or in Docker.
 pub(super) fn claims(set: &ManifestSet, key: &ObjectKey) -> Vec<String> {
     let Some(workload) = set.get(key).and_then(Workload::of) else { return Vec::new() };
     let object = workload.object;
-    let mounted = object.items_at(&format!("{}/volumes", workload.pod_spec()));
-    let mounted = mounted.filter_map(|(_, volume)| {
-        volume.pointer("/persistentVolumeClaim/claimName")?.as_str().map(ToOwned::to_owned)
-    });
-    let templates = object.items_at("/spec/volumeClaimTemplates");
-    let templates = templates.filter_map(|(_, claim)| {
-        Some(format!("{}-{}", claim.pointer("/metadata/name")?.as_str()?, key.name))
-    });
-    let on_host = |name: &str| {
-        let volume = set.of_kind("PersistentVolumeClaim").find(|claim| claim.name() == name)?.json
-            ["metadata"]["annotations"]
-            .get(compose::VOLUME)?;
-        Some(volume.as_str()?.to_owned())
-    };
-    mounted
-        .chain(templates)
-        .map(|name| on_host(&name).unwrap_or_else(|| format!("claim {}/{name}", key.namespace)))
-        .collect()
+
+    let mut names = Vec::new();
+    for (_, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
+        if let Some(Value::String(name)) = volume.pointer("/persistentVolumeClaim/claimName") {
+            names.push(name.clone());
+        }
+    }
+    for (_, template) in object.items_at("/spec/volumeClaimTemplates") {
+        if let Some(Value::String(name)) = template.pointer("/metadata/name") {
+            names.push(format!("{name}-{}", key.name));
+        }
+    }
+
+    let in_cluster = |name: &str| format!("claim {}/{name}", key.namespace);
+    names.iter().map(|name| compose_volume(set, name).unwrap_or_else(|| in_cluster(name))).collect()
+}
+
+/// Returns the Compose volume that a claim stands for, if any.
+fn compose_volume(set: &ManifestSet, claim_name: &str) -> Option<String> {
+    let claim = set.of_kind("PersistentVolumeClaim").find(|claim| claim.name() == claim_name)?;
+    let volume = claim.json["metadata"]["annotations"].get(compose::VOLUME)?;
+    Some(volume.as_str()?.to_owned())
 }

@@ -1,7 +1,12 @@
-//! The objects that one version of a deployment puts into a cluster, each with the release that
-//! applies it.
+//! Tracks which release applies each object of a deployment, to predict what a change deletes.
+//!
+//! Tools such as Flux and Argo CD delete an object when its release no longer has it, and can do so
+//! even if another release creates it again.
 
-use super::side::{Rendered, Side};
+use super::{
+    side::{Rendered, Side},
+    version::Version,
+};
 use crate::{
     base::root::Under as _,
     manifest::{
@@ -11,138 +16,129 @@ use crate::{
 use std::{
     collections::{BTreeSet, HashMap},
     fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
-/// Deleting one of these deletes data.
-const HOLDERS: [&str; 2] = ["PersistentVolumeClaim", "Namespace"];
+/// The kinds of objects whose deletion deletes data.
+const DATA_HOLDERS: [&str; 2] = ["PersistentVolumeClaim", "Namespace"];
 
+/// The objects that one version of a deployment puts into a cluster, and their releases.
 pub(super) struct Stock {
     set: Arc<ManifestSet>,
+    /// The index of each object in `set`.
     positions: HashMap<ObjectKey, usize>,
-    /// The claims and namespaces of the folders that are applied and not rendered, as they are
-    /// written.
+    /// The claims and namespaces in folders that are applied but were not rendered, as their files
+    /// write them.
     written: HashMap<ObjectKey, Object>,
+    /// The objects of each rendered release.
     owned: Vec<Owned>,
-    /// Each with its files, if it applies a folder.
-    declared: Vec<(Listed, BTreeSet<PathBuf>)>,
+    declared: Vec<DeclaredRelease>,
+}
+
+struct DeclaredRelease {
+    listed: Listed,
+    /// The files that the release applies. Empty unless it applies a folder.
+    files: BTreeSet<PathBuf>,
+}
+
+impl DeclaredRelease {
+    /// Whether this release applies the declaration of the `other`, and not the other way round.
+    fn is_above(&self, other: &Self) -> bool {
+        self.files.contains(&*other.listed.file) && !other.files.contains(&*self.listed.file)
+    }
 }
 
 impl Stock {
-    pub(super) fn of(side: &mut Side<'_>, Rendered { subject, set }: &Rendered) -> Self {
+    pub(super) fn of(side: &mut Side<'_>, rendered: &Rendered) -> Self {
+        let Rendered { subject, set } = rendered;
         let releases = subject.releases();
-        let owned = releases.map(|all| all.owned.clone()).unwrap_or_default();
-        let with_files = |one: &Listed| {
-            (
-                one.clone(),
-                if one.is_folder { side.graph.of_release(one).files } else { BTreeSet::new() },
-            )
-        };
-        let declared: Vec<(Listed, BTreeSet<PathBuf>)> =
-            releases.into_iter().flat_map(|all| &all.declared).map(with_files).collect();
-        let read: BTreeSet<&PathBuf> =
-            set.objects.iter().map(|object| &*object.place.file).collect();
-        let mut unread: BTreeSet<PathBuf> =
+        let owned = releases.map(|releases| releases.owned.clone()).unwrap_or_default();
+
+        let mut declared = Vec::new();
+        for listed in releases.into_iter().flat_map(|releases| &releases.declared) {
+            let files = if listed.is_folder {
+                side.graph.of_release(listed).files
+            } else {
+                BTreeSet::new()
+            };
+            declared.push(DeclaredRelease { listed: listed.clone(), files });
+        }
+
+        let mut unrendered: BTreeSet<PathBuf> =
             releases.into_iter().flat_map(Releases::skipped_files).collect();
-        for (release, files) in &declared {
-            if !owned.iter().any(|one| one.owner.is(&release.owner))
-                && !files.iter().any(|file| read.contains(file))
-            {
-                unread.extend(files.iter().cloned());
-            }
-        }
-        // A file that cannot be read is reported when its folder is rendered.
-        let objects_in = |file: &PathBuf| {
-            let text = fs::read_to_string(file.under(side.version.root()))
-                .ok()
-                .filter(|text| HOLDERS.iter().any(|kind| text.contains(kind)))?;
-            Some(ManifestSet::parse(&text, file).ok()?.objects)
-        };
-        let files = unread
+        unrendered.extend(files_of_unrendered(&declared, &owned, set));
+        let written = unrendered
             .iter()
-            .filter(|file| is_manifest_name(file) && side.version.trust.is_inside(file));
-        let written = files
-            .filter_map(objects_in)
-            .flatten()
-            .filter(|object| HOLDERS.contains(&object.kind()));
-        Self {
-            set: Arc::clone(set),
-            positions: set
-                .objects
-                .iter()
-                .enumerate()
-                .map(|(position, object)| (object.key(), position))
-                .collect(),
-            written: written.map(|object| (object.key(), object)).collect(),
-            owned,
-            declared,
-        }
+            .flat_map(|file| data_holders_in(file, side.version))
+            .map(|object| (object.key(), object))
+            .collect();
+
+        let positions =
+            set.objects.iter().enumerate().map(|(index, object)| (object.key(), index)).collect();
+        Self { set: Arc::clone(set), positions, written, owned, declared }
     }
 
-    /// An object that is only written, or a declaration, may lack its namespace.
+    /// Finds an object. It also looks in the namespace `default`, because a declaration or an
+    /// object that was not rendered may lack its namespace.
     pub(super) fn find(&self, key: &ObjectKey) -> Option<&Object> {
+        if let Some(position) = self.positions.get(key) {
+            return Some(&self.set.objects[*position]);
+        }
+
         let in_default = ObjectKey { namespace: "default".into(), ..key.clone() };
-        let position = self
-            .positions
-            .get(key)
-            .or_else(|| self.positions.get(&in_default).filter(|_| key.namespace.is_empty()));
-        position
-            .map(|position| &self.set.objects[*position])
-            .or_else(|| self.written.get(key))
-            .or_else(|| self.written.get(&in_default))
+        if key.namespace.is_empty()
+            && let Some(position) = self.positions.get(&in_default)
+        {
+            return Some(&self.set.objects[*position]);
+        }
+        self.written.get(key).or_else(|| self.written.get(&in_default))
     }
 
-    /// Its claims and namespaces.
+    /// Returns the claims and namespaces.
     pub(super) fn holders(&self) -> impl Iterator<Item = &Object> {
-        self.set
-            .objects
-            .iter()
-            .filter(|object| HOLDERS.contains(&object.kind()))
-            .chain(self.written.values())
+        let rendered = self.set.objects.iter().filter(|object| holds_data(object));
+        rendered.chain(self.written.values())
     }
 
-    /// The releases that apply an object. If none has rendered it, those are the innermost ones
-    /// that have its file.
+    /// Returns the releases that apply an object. If none has rendered it, these are the innermost
+    /// releases that apply its file.
     fn owners(&self, object: &Object) -> Vec<&Owner> {
         let key = object.key();
-        let rendering: Vec<&Owner> =
-            self.owned.iter().filter(|one| one.has(&key)).map(|one| &one.owner).collect();
-        if !rendering.is_empty() {
-            return rendering;
+        let by_rendering: Vec<&Owner> =
+            self.owned.iter().filter(|owned| owned.has(&key)).map(|owned| &owned.owner).collect();
+        if !by_rendering.is_empty() {
+            return by_rendering;
         }
-        let having: Vec<&(Listed, BTreeSet<PathBuf>)> =
-            self.declared.iter().filter(|(_, files)| files.contains(&*object.place.file)).collect();
-        let is_above_another = |release: &Listed, files: &BTreeSet<PathBuf>| {
-            having
-                .iter()
-                .any(|(other, its)| files.contains(&*other.file) && !its.contains(&*release.file))
-        };
-        having
-            .iter()
-            .copied()
-            .filter(|(release, files)| !is_above_another(release, files))
-            .map(|(release, _)| &release.owner)
-            .collect()
-    }
 
-    /// The owners of an object, the owners of their declarations, and so on.
-    pub(super) fn releases_of(&self, object: &Object) -> BTreeSet<&Owner> {
-        let (mut all, mut open) = (BTreeSet::new(), self.owners(object));
-        while let Some(owner) = open.pop() {
-            if all.insert(owner) {
-                open.extend(
-                    self.find(&owner.key)
-                        .into_iter()
-                        .flat_map(|declaration| self.owners(declaration)),
-                );
+        let file = &*object.place.file;
+        let with_file: Vec<&DeclaredRelease> =
+            self.declared.iter().filter(|release| release.files.contains(file)).collect();
+        let mut innermost = Vec::new();
+        for &release in &with_file {
+            if !with_file.iter().any(|other| release.is_above(other)) {
+                innermost.push(&release.listed.owner);
             }
         }
-        all
+        innermost
     }
 
-    /// Why the change to `after` deletes an object of this version, even if it then creates it
-    /// again.
+    /// Returns the owners of an object, the owners of their declarations, and so on.
+    pub(super) fn releases_of(&self, object: &Object) -> BTreeSet<&Owner> {
+        let mut releases = BTreeSet::new();
+        let mut pending = self.owners(object);
+        while let Some(owner) = pending.pop() {
+            if releases.insert(owner)
+                && let Some(declaration) = self.find(&owner.key)
+            {
+                pending.extend(self.owners(declaration));
+            }
+        }
+        releases
+    }
+
+    /// Returns why the change to `after` deletes the `old` object of this version, or `None` if it
+    /// stays. `new` is the object after the change; one that is created again counts as deleted.
     pub(super) fn removal(
         &self,
         after: &Self,
@@ -153,32 +149,99 @@ impl Stock {
             .or_else(|| self.removal_by_owner(after, old, new, &mut BTreeSet::new()))
     }
 
+    /// Returns why one of its releases deletes the object. `visited` has the declarations that were
+    /// followed already.
     fn removal_by_owner(
         &self,
         after: &Self,
         old: &Object,
         new: Option<&Object>,
-        seen: &mut BTreeSet<ObjectKey>,
+        visited: &mut BTreeSet<ObjectKey>,
     ) -> Option<Removal> {
-        let (owners, owners_now) =
-            (self.owners(old), new.map(|new| after.owners(new)).unwrap_or_default());
-        if owners.is_empty() {
+        let old_owners = self.owners(old);
+        let new_owners = new.map(|new| after.owners(new)).unwrap_or_default();
+        if old_owners.is_empty() {
             // The files of a folder that gets its first declaration stay where they are. The
             // release of a chart takes objects out of them.
             let has_left = new.is_none_or(|new| {
-                new.is_of_chart() && !old.is_of_chart() && !owners_now.is_empty()
+                new.is_of_chart() && !old.is_of_chart() && !new_owners.is_empty()
             });
-            return old.removal_without_owner().filter(|_| has_left);
+            return if has_left { old.removal_without_owner() } else { None };
         }
-        let by = |owner: &Owner| {
-            let all = || after.declared.iter().map(|(release, _)| &release.owner);
-            let now = all().find(|now| *now == owner).or_else(|| all().find(|now| now.is(owner)));
-            let above = now.zip(self.find(&owner.key)).filter(|_| seen.insert(owner.key.clone()));
-            let of_declaration = above.and_then(|(now, declaration)| {
-                self.removal_by_owner(after, declaration, Some(after.find(&now.key)?), seen)
+
+        let mut removals = Vec::new();
+        for owner in old_owners {
+            let successor = after.same_release(owner);
+            let of_declaration = successor.and_then(|successor| {
+                self.removal_of_declaration(after, owner, successor, visited)
             });
-            owner.deletes(old, now, !owners_now.iter().any(|now| now.is(owner)), of_declaration)
-        };
-        owners.into_iter().filter_map(by).min_by_key(|removal| removal.unless.is_some())
+            let is_dropped = !new_owners.iter().any(|new_owner| new_owner.is(owner));
+            removals.extend(owner.deletes(old, successor, is_dropped, of_declaration));
+        }
+        // Prefer a removal that does not depend on the version of the tool.
+        removals.into_iter().min_by_key(|removal| removal.unless.is_some())
     }
+
+    /// Finds the release of this version that is the same as an `owner` of the other version.
+    fn same_release(&self, owner: &Owner) -> Option<&Owner> {
+        let owners = || self.declared.iter().map(|release| &release.listed.owner);
+        let equal = owners().find(|own| *own == owner);
+        equal.or_else(|| owners().find(|own| own.is(owner)))
+    }
+
+    /// Returns why the change deletes the declaration of a release that both versions have.
+    fn removal_of_declaration(
+        &self,
+        after: &Self,
+        owner: &Owner,
+        successor: &Owner,
+        visited: &mut BTreeSet<ObjectKey>,
+    ) -> Option<Removal> {
+        let old = self.find(&owner.key)?;
+        if !visited.insert(owner.key.clone()) {
+            return None;
+        }
+
+        let new = after.find(&successor.key)?;
+        self.removal_by_owner(after, old, Some(new), visited)
+    }
+}
+
+/// Returns the files of the declared releases from which no object of the `set` comes.
+fn files_of_unrendered(
+    declared: &[DeclaredRelease],
+    owned: &[Owned],
+    set: &ManifestSet,
+) -> Vec<PathBuf> {
+    let rendered_files: BTreeSet<&PathBuf> =
+        set.objects.iter().map(|object| &*object.place.file).collect();
+
+    let mut files = Vec::new();
+    for release in declared {
+        let is_rendered = owned.iter().any(|owned| owned.owner.is(&release.listed.owner))
+            || release.files.iter().any(|file| rendered_files.contains(file));
+        if !is_rendered {
+            files.extend(release.files.iter().cloned());
+        }
+    }
+    files
+}
+
+/// Returns the claims and namespaces that a file writes.
+fn data_holders_in(file: &Path, version: &Version) -> Vec<Object> {
+    if !is_manifest_name(file) || !version.trust.is_inside(file) {
+        return Vec::new();
+    }
+
+    // A file that cannot be read is reported when its folder is rendered.
+    let Ok(text) = fs::read_to_string(file.under(version.root())) else { return Vec::new() };
+    if !DATA_HOLDERS.iter().any(|kind| text.contains(kind)) {
+        return Vec::new();
+    }
+    let Ok(set) = ManifestSet::parse(&text, file) else { return Vec::new() };
+    set.objects.into_iter().filter(holds_data).collect()
+}
+
+fn holds_data(object: &Object) -> bool {
+    DATA_HOLDERS.contains(&object.kind())
 }

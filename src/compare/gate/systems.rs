@@ -1,4 +1,7 @@
-//! The guarantees of the systems of the config file, as sets. [`super::forms`] has their events.
+//! Builds the set that compares the guarantees of a system, and checks that `verify` can run them.
+//!
+//! A system is an entry under `systems:` in the config file: manifests with their own feature
+//! files. [`super::forms`] builds the sets for its events.
 
 use super::{
     diff::{Diff, reads},
@@ -8,7 +11,7 @@ use super::{
     set::Set,
     side::Side,
     state::State,
-    version::Version,
+    version::{BASE, CHANGE, Version},
 };
 use crate::{
     base::redact::Redactor,
@@ -23,67 +26,94 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// So many edited files are named.
-const MOST_NAMED: usize = 3;
+/// How many edited files a line of the report names.
+const MAX_NAMED_FILES: usize = 3;
 
 /// The name of a system in each version that has it.
 pub(super) type Names = [Option<String>; 2];
 
-/// The selected systems. One that the change renames is followed by its features or its manifests,
-/// and selected in both versions.
-pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
-    let [old, new] = sides.each_ref().map(|side| &side.config.systems);
-    let mut gone: Vec<&String> =
-        old.sources.keys().filter(|name| !new.sources.contains_key(*name)).collect();
-    let (kept, added): (Vec<&String>, Vec<&String>) =
-        new.sources.keys().partition(|name| old.sources.contains_key(*name));
-    let mut all: Vec<Names> =
-        kept.into_iter().map(|name| [Some(name.clone()), Some(name.clone())]).collect();
-    let is_only_pair = gone.len() == 1 && added.len() == 1;
-    for name in added {
-        let has_its_features = |was: &String| {
-            old.own
-                .get(was)
-                .zip(new.own.get(name))
-                .is_some_and(|(old, new)| old.features == new.features)
-        };
-        let signs = |was: &String| {
-            [old.sources[was] == new.sources[name], has_its_features(was), is_only_pair]
-        };
-        let was = gone
-            .iter()
-            .copied()
-            .filter(|was| signs(was).contains(&true))
-            .max_by_key(|was| signs(was));
-        gone.retain(|other| Some(*other) != was);
-        all.push([was.cloned(), Some(name.clone())]);
-    }
-    all.extend(gone.into_iter().map(|name| [Some(name.clone()), None]));
-    let given = sides[0].asked.what.names_given();
-    all.retain(|names| given.is_empty() || names.iter().flatten().any(|name| given.contains(name)));
-    for (index, side) in sides.iter_mut().enumerate() {
-        all.iter().flat_map(|names| &names[index]).for_each(|name| side.select(name));
-    }
-    all
+/// The signs that a new system is a removed one under another name. An earlier field outweighs the
+/// later ones.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct RenameLikeness {
+    same_manifests: bool,
+    same_features: bool,
+    /// The change removes only one system, and adds only one.
+    is_only_pair: bool,
 }
 
-/// The systems that `--guarantee` means without a name. Rendering reports features that cannot be
-/// read.
+/// Selects the systems to compare in both versions, and returns their names.
+pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
+    let mut systems = pair_names(&sides[BASE].config, &sides[CHANGE].config);
+    let given = sides[BASE].asked.what.names_given();
+    if !given.is_empty() {
+        systems.retain(|names| names.iter().flatten().any(|name| given.contains(name)));
+    }
+
+    for (index, side) in sides.iter_mut().enumerate() {
+        for name in systems.iter().flat_map(|names| &names[index]) {
+            side.select(name);
+        }
+    }
+    systems
+}
+
+/// Pairs the systems of both config files. A renamed one is recognised by its manifests or
+/// features.
+fn pair_names(old: &Config, new: &Config) -> Vec<Names> {
+    let old_sources = &old.systems.sources;
+    let new_sources = &new.systems.sources;
+    let mut removed: Vec<&String> =
+        old_sources.keys().filter(|name| !new_sources.contains_key(*name)).collect();
+    let (kept, added): (Vec<&String>, Vec<&String>) =
+        new_sources.keys().partition(|name| old_sources.contains_key(*name));
+    let is_only_pair = removed.len() == 1 && added.len() == 1;
+
+    let mut systems: Vec<Names> =
+        kept.into_iter().map(|name| [Some(name.clone()), Some(name.clone())]).collect();
+    for name in added {
+        let mut alike = Vec::new();
+        for &old_name in &removed {
+            let likeness = RenameLikeness {
+                same_manifests: old_sources[old_name] == new_sources[name],
+                same_features: have_same_features(old, old_name, new, name),
+                is_only_pair,
+            };
+            if likeness != RenameLikeness::default() {
+                alike.push((likeness, old_name));
+            }
+        }
+
+        let old_name = alike.into_iter().max().map(|(_, old_name)| old_name);
+        removed.retain(|other| Some(*other) != old_name);
+        systems.push([old_name.cloned(), Some(name.clone())]);
+    }
+    systems.extend(removed.into_iter().map(|name| [Some(name.clone()), None]));
+    systems
+}
+
+fn have_same_features(old: &Config, old_name: &str, new: &Config, new_name: &str) -> bool {
+    match (old.systems.own.get(old_name), new.systems.own.get(new_name)) {
+        (Some(old), Some(new)) => old.features == new.features,
+        _ => false,
+    }
+}
+
+/// Returns the systems that have a guarantee that `--guarantee` selects.
 pub(super) fn with_guarantees(
-    what: &Selection,
+    selection: &Selection,
     config: &Config,
     version: &Version,
 ) -> Result<Vec<String>, Problem> {
     let mut names = Vec::new();
     for name in config.systems.sources.keys() {
+        let features = version.features_of(name, config)?;
+        // Features that cannot be read are reported when the system is rendered.
         let (documents, _) =
-            Document::read_all_with_remarks(&version.features_of(name, config)?, version.root())
-                .unwrap_or_default();
-        if documents
-            .iter()
-            .flat_map(|document| &document.guarantees)
-            .any(|guarantee| what.takes(&guarantee.id))
-        {
+            Document::read_all_with_remarks(&features, version.root()).unwrap_or_default();
+
+        let mut guarantees = documents.iter().flat_map(|document| &document.guarantees);
+        if guarantees.any(|guarantee| selection.takes(&guarantee.id)) {
             names.push(name.clone());
         }
     }
@@ -93,71 +123,76 @@ pub(super) fn with_guarantees(
 /// Refuses a built-in system without manifests in the repository. Its examples are the same in both
 /// versions, so nothing could fail.
 pub(super) fn refuse_examples(
-    asked: &Request<'_>,
+    request: &Request<'_>,
     configs: &[Config; 2],
     version: &Version,
 ) -> Result<(), Problem> {
-    let given = asked.what.names_given();
-    for system in asked.built_ins.systems() {
+    let given = request.what.names_given();
+    for system in request.built_ins.systems() {
         let name = system.name;
-        let is_named = given.iter().any(|given| given == name);
-        let has_its_id = asked
-            .what
-            .guarantees
-            .iter()
-            .any(|id| id.trim_start_matches('@').to_uppercase().starts_with(system.id_prefix));
-        let is_meant = is_named || given.is_empty() && has_its_id;
-        if !is_meant || configs.iter().any(|config| config.systems.sources.contains_key(name)) {
+        let is_selected = if given.is_empty() {
+            request.what.guarantees.iter().any(|id| normal_id(id).starts_with(system.id_prefix))
+        } else {
+            given.iter().any(|given| given == name)
+        };
+        let has_manifests = configs.iter().any(|config| config.systems.sources.contains_key(name));
+        if !is_selected || has_manifests {
             continue;
         }
 
         let folder = [system.manifests(), name.to_owned(), "k8s".to_owned()]
             .into_iter()
-            .find(|folder| version.folder.join(folder).is_dir());
-        let folder = folder.unwrap_or_else(|| "DIR".to_owned());
+            .find(|folder| version.folder.join(folder).is_dir())
+            .unwrap_or_else(|| "DIR".to_owned());
         return Err(Problem::usage(format!(
             "gate would compare the built-in examples of {name} with themselves. Add `systems: \
              {{{name}: {{manifests: {folder}}}}}` to {} and commit it, or run `gate {name} \
              --manifests {folder}`",
-            asked.config_file().display()
+            request.config_file().display()
         )));
     }
     Ok(())
 }
 
-/// Refuses a `--guarantee` that no system has in either version. It may be in one that cannot be
-/// read, which is reported as such.
+/// Returns the id of a guarantee in upper case and without the `@` of its tag.
+fn normal_id(id: &str) -> String {
+    id.trim_start_matches('@').to_uppercase()
+}
+
+/// Refuses a `--guarantee` that no system has in either version.
 pub(super) fn check_guarantees(sides: &[Side<'_>; 2], systems: &[Names]) -> Result<(), Problem> {
-    let mut all = Vec::new();
+    let mut readable = Vec::new();
     for names in systems {
         for (side, name) in sides.iter().zip(names) {
-            match name.as_ref().map(|name| &side.rendered[name]) {
-                Some(Ok(rendered)) => all.push(&rendered.subject.system),
-                Some(Err(_)) if side.version.side == 1 => return Ok(()),
-                Some(Err(_)) | None => {}
+            let Some(name) = name else { continue };
+            match &side.rendered[name] {
+                Ok(rendered) => readable.push(&rendered.subject.system),
+                // The guarantee may be in this system, which is reported as unreadable.
+                Err(_) if side.version.side == CHANGE => return Ok(()),
+                Err(_) => {}
             }
         }
     }
-    if all.is_empty() {
+    if readable.is_empty() {
         return Ok(());
     }
 
     let labels: Vec<String> = systems.iter().map(label).collect();
-    let mut what = sides[0].asked.what.clone();
+    let mut selection = sides[BASE].asked.what.clone();
     let has_only_systems =
-        !what.names.is_empty() && what.names.iter().all(|name| labels.contains(name));
+        !selection.names.is_empty() && selection.names.iter().all(|name| labels.contains(name));
     if !has_only_systems {
-        what.guarantees.retain(|id| !is_generic(&id.trim_start_matches('@').to_uppercase()));
+        selection.guarantees.retain(|id| !is_generic(&normal_id(id)));
     }
-    what.check_guarantees(&labels, all.into_iter())
+    selection.check_guarantees(&labels, readable.into_iter())
 }
 
-/// The name that the report uses.
+/// Returns the name of a system in the report: its new name, or else its old one.
 pub(super) fn label(names: &Names) -> String {
     names.iter().flatten().next_back().cloned().unwrap_or_default()
 }
 
-/// The guarantees of a system in both versions. The edits of its Rules go into `changes`.
+/// Builds the set for the guarantees of a system. The edits of its Rules go into `changes`.
 ///
 /// # Errors
 /// The change keeps `verify` from starting.
@@ -168,12 +203,14 @@ pub(super) async fn guarantees(
     changes: &mut Changes,
 ) -> Result<Set, Problem> {
     let mut set = Set { name: label(names), ..Set::default() };
+    // An entry stays `None` if that version does not have the system.
     let mut is_readable = [None, None];
     for (index, side) in sides.iter_mut().enumerate() {
         let Some(name) = &names[index] else { continue };
         check_definitions(side, name, diff);
         set.sources.extend(side.inputs[name].files.iter().cloned());
         is_readable[index] = Some(side.rendered[name].is_ok());
+
         match &side.rendered[name] {
             Ok(rendered) => {
                 let rendered = rendered.clone();
@@ -181,26 +218,31 @@ pub(super) async fn guarantees(
                 set.gaps[index] = Gap::all_of(side, &rendered);
                 side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
             }
-            Err(problem) if is_readable[0] == Some(true) => {
+            Err(problem) if is_readable[BASE] == Some(true) => {
                 return Err(side.version.reworded(problem));
             }
             Err(problem) => set.gaps[index].push(Gap::of_unreadable(side, name, problem, true)),
         }
     }
-    if is_readable[0] == Some(false) && is_readable[1] != Some(false) {
-        set.gaps[0].clear();
+
+    let is_repaired = is_readable[BASE] == Some(false) && is_readable[CHANGE] != Some(false);
+    if is_repaired {
+        set.gaps[BASE].clear();
         changes.leave_out(format!(
             "the guarantees of {} could not run before the change, so their results are new",
             set.name
         ));
     }
+
     set.edits_undeclared_built_in = edits_undeclared_built_in(&set, sides, diff);
-    note_other_manifests(sides, names, changes);
-    changes.changed.extend(edited_files(&set, sides));
-    set.rules = Some(rules(sides, names, &set, changes));
+    report_other_manifests(sides, names, changes);
+    changes.changed.extend(describe_edited_files(&set, sides));
+    set.rules = Some(compare_rules(sides, names, &set, changes));
     Ok(set)
 }
 
+/// Whether the change declares a built-in system for the first time, and also edits the manifests
+/// that the system had in the base.
 fn edits_undeclared_built_in(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> bool {
     let [base, change] = sides;
     let [None, Some(state)] = &set.states else { return false };
@@ -210,43 +252,39 @@ fn edits_undeclared_built_in(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> b
     }
 
     // The system may have had a manifest that the change removes or moves.
-    if diff
-        .edited
-        .iter()
-        .any(|file| is_manifest_name(file) && !change.version.top.join(file).exists())
-    {
+    let mut edited_manifests = diff.edited.iter().filter(|file| is_manifest_name(file));
+    if edited_manifests.any(|file| !change.version.top.join(file).exists()) {
         return true;
     }
 
     let had_manifests = set.sources.iter().any(|file| base.version.top.join(file).is_file());
     let declaration = files_of_declaration(&set.name, sides);
+    let mut other_edits = diff.edited.difference(&declaration);
     had_manifests
-        && diff
-            .edited
-            .difference(&declaration)
-            .any(|file| reads(&set.sources, file) || state.files.contains_key(file))
+        && other_edits.any(|file| reads(&set.sources, file) || state.files.contains_key(file))
 }
 
-/// The config file, and the new files that the entry of a system names under `with` and `values`.
+/// Returns the config file, and the new files that a system's entry names under `with` and
+/// `values`.
 fn files_of_declaration(system: &str, [base, change]: &[Side<'_>; 2]) -> BTreeSet<PathBuf> {
     let source = &change.config.systems.sources[system];
-    let named = source
-        .with
-        .iter()
-        .chain(&source.values)
-        .filter_map(|file| change.version.in_repository(file));
-    named
+    let named = source.with.iter().chain(&source.values);
+    let mut files: BTreeSet<PathBuf> = named
+        .filter_map(|file| change.version.in_repository(file))
         .filter(|file| !base.version.top.join(file).exists())
-        .chain(change.version.in_repository(change.asked.config_file()))
-        .collect()
+        .collect();
+    files.extend(change.version.in_repository(change.asked.config_file()));
+    files
 }
 
-/// Makes a system unreadable if one of its definitions hides a built-in step, as `verify` does.
+/// Marks a system as unreadable if one of its step definitions hides a built-in step, as `verify`
+/// does.
 fn check_definitions(side: &mut Side<'_>, name: &str, diff: &Diff) {
     let Some(Ok(rendered)) = side.rendered.get(name) else { return };
     if !diff.edited.iter().any(|file| is_feature(file)) {
         return;
     }
+
     let errors = hiding_definitions(&rendered.subject.system, side.version.root())
         .unwrap_or_else(|error| vec![error]);
     if let Some(error) = errors.into_iter().next() {
@@ -258,92 +296,119 @@ pub(super) fn is_feature(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
 }
 
-fn rules(sides: &[Side<'_>; 2], names: &Names, set: &Set, changes: &mut Changes) -> Rules {
-    let [old, new] = [0, 1].map(|index| {
-        names[index].as_ref().map_or(Some(Vec::new()), |name| features(&sides[index], name))
+/// Matches the Rules of both versions. If the features of both can be read, the edits of the Rules
+/// go into `changes`.
+fn compare_rules(sides: &[Side<'_>; 2], names: &Names, set: &Set, changes: &mut Changes) -> Rules {
+    let [old, new] = [BASE, CHANGE].map(|index| match &names[index] {
+        Some(name) => read_features(&sides[index], name),
+        None => Some(Vec::new()),
     });
     let are_readable = old.is_some() && new.is_some();
-    let [old, new] = [old, new].map(Option::unwrap_or_default);
-    let source = names[0].as_ref().map(|name| &sides[0].config.systems.sources[name]);
-    let twins = sides[1]
-        .config
-        .systems
-        .sources
-        .iter()
-        .filter(|(name, other)| **name != set.name && Some(*other) == source);
-    let elsewhere: Vec<Document> =
-        twins.filter_map(|(name, _)| features(&sides[1], name)).flatten().collect();
+    let old = old.unwrap_or_default();
+    let new = new.unwrap_or_default();
+
+    let elsewhere = features_of_other_systems(sides, names, &set.name);
     let rules = Rules::of(&old, &new, &elsewhere);
-    if are_readable {
-        let redactor = Redactor::default();
-        old.iter().chain(&new).for_each(|document| document.teach_secrets(&redactor));
-        for (side, state) in sides.iter().zip(&set.states) {
-            let Some(State { rendered, .. }) = state else { continue };
-            rendered.set.teach_secrets_under(&redactor, side.version.root());
-            rendered.subject.teach_secrets(&redactor);
-        }
-        changes.rules.extend(
-            rules
-                .edits(&set.name, &redactor)
-                .into_iter()
-                .filter(|edit| sides[0].asked.what.takes(&edit.id)),
-        );
+    if !are_readable {
+        return rules;
     }
+
+    let redactor = Redactor::default();
+    for document in old.iter().chain(&new) {
+        document.teach_secrets(&redactor);
+    }
+    for (side, state) in sides.iter().zip(&set.states) {
+        let Some(State { rendered, .. }) = state else { continue };
+        rendered.set.teach_secrets_under(&redactor, side.version.root());
+        rendered.subject.teach_secrets(&redactor);
+    }
+
+    let mut edits = rules.edits(&set.name, &redactor);
+    edits.retain(|edit| sides[BASE].asked.what.takes(&edit.id));
+    changes.rules.extend(edits);
     rules
 }
 
-/// `None` if they cannot be read; rendering the system reports why.
-fn features(side: &Side<'_>, name: &str) -> Option<Vec<Document>> {
+/// Returns the features of the other systems that, after the change, have the manifests that this
+/// system had in the base. A Rule may have moved to one of them.
+fn features_of_other_systems(
+    [base, change]: &[Side<'_>; 2],
+    names: &Names,
+    own_name: &str,
+) -> Vec<Document> {
+    let Some(old_name) = &names[BASE] else { return Vec::new() };
+    let old_source = &base.config.systems.sources[old_name];
+
+    let mut documents = Vec::new();
+    for (name, source) in &change.config.systems.sources {
+        if name != own_name && source == old_source {
+            documents.extend(read_features(change, name).unwrap_or_default());
+        }
+    }
+    documents
+}
+
+/// Returns the features of a system, or `None` if they cannot be read. Rendering the system reports
+/// why.
+fn read_features(side: &Side<'_>, name: &str) -> Option<Vec<Document>> {
     if let Some(Ok(rendered)) = side.rendered.get(name) {
         return Some(rendered.subject.system.documents.clone());
     }
-    let path = Some(&side.config.systems.own.get(name)?.features)
-        .filter(|path| side.version.trust.is_inside(path))?;
-    Some(Document::read_all_with_remarks(path, side.version.root()).ok()?.0)
+
+    let path = &side.config.systems.own.get(name)?.features;
+    if !side.version.trust.is_inside(path) {
+        return None;
+    }
+    let (documents, _) = Document::read_all_with_remarks(path, side.version.root()).ok()?;
+    Some(documents)
 }
 
-/// Names the edited files from which no object is made, such as a runbook.
-fn edited_files(set: &Set, sides: &[Side<'_>; 2]) -> Option<String> {
+/// Returns a line that names the edited files that scenarios read and from which no object is made,
+/// such as a runbook. Returns `None` if there are none.
+fn describe_edited_files(set: &Set, sides: &[Side<'_>; 2]) -> Option<String> {
     let [Some(old), Some(new)] = &set.states else { return None };
-    let is_rendered = |file: &PathBuf| {
-        sides.iter().flat_map(|side| side.inputs.values()).any(|inputs| inputs.files.contains(file))
-    };
-    let edited = old
-        .files
-        .keys()
-        .chain(new.files.keys())
-        .filter(|file| old.files.get(*file) != new.files.get(*file));
-    let edited: BTreeSet<&PathBuf> = edited.filter(|file| !is_rendered(file)).collect();
+    let files = old.files.keys().chain(new.files.keys());
+    let edited: BTreeSet<&PathBuf> = files
+        .filter(|file| old.files.get(*file) != new.files.get(*file))
+        .filter(|file| !is_input_of_deployment(file, sides))
+        .collect();
     if edited.is_empty() {
         return None;
     }
 
     let mut names: Vec<String> =
-        edited.iter().take(MOST_NAMED).map(|file| file.display().to_string()).collect();
-    if edited.len() > MOST_NAMED {
-        names.push(format!("and {} more", edited.len() - MOST_NAMED));
+        edited.iter().take(MAX_NAMED_FILES).map(|file| file.display().to_string()).collect();
+    if edited.len() > MAX_NAMED_FILES {
+        names.push(format!("and {} more", edited.len() - MAX_NAMED_FILES));
     }
     Some(format!("{}: edited, and read by its scenarios: {}", set.name, names.join(", ")))
 }
 
-/// A system that is pointed at other files leaves the old ones without guarantees.
-fn note_other_manifests([before, after]: &[Side<'_>; 2], names: &Names, changes: &mut Changes) {
-    let [Some(was), Some(name)] = names else { return };
-    if was != name {
-        changes.changed.push(format!("{name}: the system was named {was}"));
+fn is_input_of_deployment(file: &Path, sides: &[Side<'_>; 2]) -> bool {
+    sides.iter().flat_map(|side| side.inputs.values()).any(|inputs| inputs.files.contains(file))
+}
+
+/// Reports a system that the change renames or points at other files. The old files are then left
+/// without guarantees.
+fn report_other_manifests([before, after]: &[Side<'_>; 2], names: &Names, changes: &mut Changes) {
+    let [Some(old_name), Some(name)] = names else { return };
+    if old_name != name {
+        changes.changed.push(format!("{name}: the system was named {old_name}"));
     }
-    let source = &before.config.systems.sources[was];
+    let source = &before.config.systems.sources[old_name];
     if *source != after.config.systems.sources[name] {
         changes.changed.push(format!("{name}: the config file gives it other manifests or values"));
     }
+
     for path in source.manifests.iter().chain(&source.values) {
-        let Some(in_repository) = after.version.in_repository(path) else { continue };
-        let is_read = |side: &Side<'_>, name: &str| {
-            side.inputs[name].files.iter().any(|file| file.starts_with(&in_repository))
-        };
+        let Some(from_top) = after.version.in_repository(path) else { continue };
+        if after.inputs[name].files.iter().any(|file| file.starts_with(&from_top)) {
+            continue;
+        }
+
         let mut old_files =
-            before.inputs[was].files.iter().filter(|file| file.starts_with(&in_repository));
-        if !is_read(after, name) && old_files.any(|file| after.version.top.join(file).exists()) {
+            before.inputs[old_name].files.iter().filter(|file| file.starts_with(&from_top));
+        if old_files.any(|file| after.version.top.join(file).exists()) {
             changes.undecided.push(format!(
                 "the guarantees of {name} no longer cover {}, which is still there",
                 path.display()
@@ -365,15 +430,17 @@ pub(super) fn check_documents(sides: &[Side<'_>; 2], changes: &mut Changes) -> R
     Ok(())
 }
 
+/// Returns the errors in the `documents` entries of one version's config file.
 fn document_errors(side: &Side<'_>) -> Vec<String> {
+    let config = &side.config;
     let mut errors = Vec::new();
-    for (name, paths) in &side.config.systems.documents {
-        if !side.config.systems.own.contains_key(name) && side.config.built_ins.find(name).is_none()
-        {
+    for (name, paths) in &config.systems.documents {
+        if !config.systems.own.contains_key(name) && config.built_ins.find(name).is_none() {
             errors.push(format!(
                 "systems.{name} in the config file is not built in; add `features` and `manifests`"
             ));
         }
+
         for path in paths.iter().filter(|path| side.version.in_repository(path).is_some()) {
             if let Err(error) = Markdown::read(&side.version.folder.join(path)) {
                 errors.push(format!(

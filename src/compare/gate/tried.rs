@@ -1,4 +1,7 @@
-//! Runs `verify` for one job in both versions of the files, unless the same was run before.
+//! Runs `verify` for one job on both versions, unless the cache has the results.
+//!
+//! A job consists of up to four runs: the base, the change, the upgrade from one to the other, and
+//! the base's edited or removed scenarios on the changed manifests.
 
 use super::{
     budget::PodBudget,
@@ -9,7 +12,7 @@ use super::{
     set::Set,
     state::State,
     uses::Uses,
-    version::Version,
+    version::{BASE, CHANGE, Version},
 };
 use crate::{
     config_file::Config,
@@ -25,9 +28,13 @@ use crate::{
 use anyhow::Context as _;
 use serde_json::Value;
 use std::{fs, hash::Hash};
+use tempfile::TempPath;
 use tokio_util::sync::CancellationToken;
 
-/// What all runs of a comparison share.
+/// The id of the generic guarantee that the upgrade event tests.
+const UPGRADE_GUARANTEE: &str = "GEN-9";
+
+/// The state that all runs of a comparison share.
 pub(super) struct Runs<'r> {
     pub(super) versions: &'r [Version; 2],
     pub(super) configs: &'r [Config; 2],
@@ -35,82 +42,84 @@ pub(super) struct Runs<'r> {
     pub(super) cache: VerdictCache,
     budget: PodBudget,
     docker_images: DockerImages,
-    /// Of each version, a digest of the programs under `images:`.
+    /// For each version, a digest of the programs under `images:` in its config file.
     programs: [String; 2],
 }
 
-/// What a run would start at once if it had the machine for itself.
+/// The pods that a run would start at once if it had the machine to itself.
 #[derive(Clone, Copy)]
-struct Load {
-    /// Redis and Sentinel pods.
+struct PodLoad {
+    /// The number of Redis and Sentinel pods.
     pods: usize,
-    /// So many of them count as one in its `--jobs`.
+    /// How many of these pods count as one in the `--jobs` of the run.
     pods_per_job: usize,
 }
 
-/// One job on its way.
+/// One execution of a job.
 pub(super) struct JobRun<'r> {
     pub(super) runs: &'r Runs<'r>,
     pub(super) set: &'r Set,
     pub(super) job: &'r Job,
-    /// Interrupts it. A run that fails cancels this too.
+    /// Interrupts the job. A run that fails cancels this token too.
     pub(super) stop: &'r CancellationToken,
-    /// No cached verdict is used.
+    /// Whether the job is repeated to rule out a race. Then no cached verdict is used.
     pub(super) is_repeat: bool,
-    /// Takes the side and the result of each scenario that ends before the job does.
+    /// Receives the version ([`BASE`] or [`CHANGE`]) and the result of each scenario that ends
+    /// before the job does.
     pub(super) on_scenario: &'r dyn Fn(usize, ScenarioResult),
 }
 
-/// What is asked of a run beside the manifests.
+/// The input of a run apart from the manifests.
 #[derive(Hash)]
-struct Options {
+struct VerifyOptions {
     flags: Vec<String>,
     comparison: Comparison,
 }
 
 /// One call of `verify`.
-struct Invocation<'i> {
-    version: &'i Version,
-    /// Systems or paths.
-    names: &'i [String],
-    options: &'i Options,
+struct VerifyCall<'c> {
+    version: &'c Version,
+    /// The systems or paths to test.
+    names: &'c [String],
+    options: &'c VerifyOptions,
     /// The arguments that add files and values.
-    files: &'i [String],
-    load: Load,
+    files: &'c [String],
+    load: PodLoad,
 }
 
 /// The results of one version.
 #[derive(Default)]
 struct VersionVerdict {
     results: Results,
-    /// Their key in the cache, if they come from a new run.
+    /// The key under which to cache the results. `None` unless they come from a new run.
     new_key: Option<String>,
 }
 
-/// The results of a set; empty ones where nothing was to be tried.
+/// The results of a set. Those of a run that was not needed are empty.
 #[derive(Clone, Default)]
 pub(super) struct Tried {
-    /// Before the change, after it, and of the upgrade.
+    /// The results of the base, of the change, and of the upgrade, in that order.
     pub(super) results: [Results; 3],
-    /// The base's version of each scenario that the change edits or removes, on the new manifests.
+    /// The results of the base's scenarios that the change edits or removes, run on the changed
+    /// manifests.
     pub(super) replaced: Results,
 }
 
 impl Tried {
     /// Adds the results of another job of the same set.
     pub(super) fn extend(&mut self, other: &Self) {
-        for (own, more) in self
-            .results
-            .iter_mut()
-            .zip(&other.results)
-            .chain([(&mut self.replaced, &other.replaced)])
-        {
-            own.scenarios.extend_from_slice(&more.scenarios);
-            for remark in &more.remarks {
-                if !own.remarks.contains(remark) {
-                    own.remarks.push(remark.clone());
-                }
-            }
+        for (results, more) in self.results.iter_mut().zip(&other.results) {
+            merge_results(results, more);
+        }
+        merge_results(&mut self.replaced, &other.replaced);
+    }
+}
+
+fn merge_results(results: &mut Results, more: &Results) {
+    results.scenarios.extend_from_slice(&more.scenarios);
+    for remark in &more.remarks {
+        if !results.remarks.contains(remark) {
+            results.remarks.push(remark.clone());
         }
     }
 }
@@ -119,17 +128,20 @@ impl<'r> Runs<'r> {
     pub(super) fn new(
         versions: &'r [Version; 2],
         configs: &'r [Config; 2],
-        asked: &'r Request<'r>,
+        request: &'r Request<'r>,
     ) -> Self {
         // A cluster or a namespace is for one run at a time.
-        let budget = PodBudget::new(if asked.what.is_local { asked.jobs } else { 1 });
-        // Without trust, both versions run the programs of the base.
-        let programs = [0, usize::from(asked.trust_change)]
-            .map(|side| digest_of_programs(&configs[side], &versions[side], asked.config_file()));
+        let budget = PodBudget::new(if request.what.is_local { request.jobs } else { 1 });
+
+        // Without trust, the change runs the programs of the base.
+        let programs_of_change = if request.trust_change { CHANGE } else { BASE };
+        let programs = [BASE, programs_of_change]
+            .map(|side| digest_of_programs(&configs[side], &versions[side], request.config_file()));
+
         Self {
             versions,
             configs,
-            asked,
+            asked: request,
             cache: VerdictCache::default(),
             budget,
             docker_images: DockerImages::find(),
@@ -139,116 +151,115 @@ impl<'r> Runs<'r> {
 }
 
 impl JobRun<'_> {
+    /// Runs the base, the change and the upgrade concurrently, and then the replaced scenarios.
+    ///
     /// # Errors
     /// A run was interrupted, or gave no report.
     pub(super) async fn run(self) -> Result<Tried, Problem> {
         let [base, change] = self.runs.versions;
         let (before, after, upgrade) =
-            futures::join!(self.verdict(base), self.verdict(change), self.upgrade());
+            futures::join!(self.run_version(base), self.run_version(change), self.run_upgrade());
         self.cache_if_new(&before, &after);
         self.cache_if_new(&after, &before);
 
-        // A run that fails interrupts the others, so its error comes first.
-        let results = match (before, after, upgrade) {
+        let mut results = match (before, after, upgrade) {
             (Ok(before), Ok(after), Ok(upgrade)) => [before.results, after.results, upgrade],
-            (Err(problem), ..) | (_, Err(problem), _) | (.., Err(problem))
-                if !problem.is_interrupt() =>
-            {
-                return Err(problem);
+            (before, after, upgrade) => {
+                // A run that fails interrupts the others, so report its error and not theirs.
+                let mut problems = [before.err(), after.err(), upgrade.err()].into_iter().flatten();
+                let failure = problems.find(|problem| !problem.is_interrupt());
+                return Err(failure.unwrap_or_else(Problem::interrupted));
             }
-            _ => return Err(Problem::interrupted()),
         };
-        let replaced = self.replaced(&results[0]).await?;
-        Ok(Tried { results: without_unchanged(results, self.set), replaced })
+
+        let replaced = self.run_replaced(&results[BASE]).await?;
+        drop_unchanged_redis(&mut results, self.set);
+        Ok(Tried { results, replaced })
     }
 
+    /// Caches the `verdict` of one version if it comes from a new run.
     fn cache_if_new(
         &self,
-        own: &Result<VersionVerdict, Problem>,
+        verdict: &Result<VersionVerdict, Problem>,
         other: &Result<VersionVerdict, Problem>,
     ) {
-        let Ok(VersionVerdict { results, new_key: Some(key) }) = own else { return };
-        let nothing = Results::default();
-        self.cache(key, results, other.as_ref().map_or(&nothing, |other| &other.results));
+        let Ok(VersionVerdict { results, new_key: Some(key) }) = verdict else { return };
+        match other {
+            Ok(other) => self.cache_unless_racy(key, results, &other.results),
+            Err(_) => self.cache_unless_racy(key, results, &Results::default()),
+        }
     }
 
-    /// Timing does not decide the events of a single Redis. Any other bad result must show in the
-    /// `other` version too.
-    fn cache(&self, key: &str, results: &Results, other: &Results) {
-        let may_race = self
-            .set
-            .states
-            .iter()
-            .flatten()
-            .any(|state| state.has_guarantees || !state.is_single(None));
+    /// Caches the results, unless a race may have caused a bad one that the `other` version lacks.
+    fn cache_unless_racy(&self, key: &str, results: &Results, other: &Results) {
+        // Timing does not decide the events of a single Redis.
+        let mut states = self.set.states.iter().flatten();
+        let may_race = states.any(|state| state.has_guarantees || !state.is_single(None));
         if !may_race || is_confirmed_by(results, other) {
             self.runs.cache.add(key.to_owned(), results);
         }
     }
 
-    async fn verdict(&self, version: &Version) -> Result<VersionVerdict, Problem> {
+    /// Runs the job on one version, or takes its results from the cache.
+    async fn run_version(&self, version: &Version) -> Result<VersionVerdict, Problem> {
         let Some(state) = &self.set.states[version.side] else {
             return Ok(VersionVerdict::default());
         };
         if self.is_only_upgrade() {
             return Ok(VersionVerdict::default());
         }
+
         let options = self.options_with_events(version);
-        let key = self.key(
-            version.side,
-            (&state.name, &state.places, self.runs.docker_images.of(state)),
-            &options,
-        );
-        if let Some(known) = self.cached(&key) {
-            known
-                .scenarios
-                .iter()
-                .for_each(|result| (self.on_scenario)(version.side, result.clone()));
-            return Ok(VersionVerdict { results: known, new_key: None });
+        let content = (&state.name, &state.places, self.runs.docker_images.of(state));
+        let key = self.cache_key(version.side, content, &options);
+        if let Some(results) = self.cached(&key) {
+            for result in &results.scenarios {
+                (self.on_scenario)(version.side, result.clone());
+            }
+            return Ok(VersionVerdict { results, new_key: None });
         }
 
-        let (names, arguments) = if state.form.is_some() {
-            (state.paths.iter().map(|path| version.as_path(path)).collect(), Vec::new())
-        } else if state.needs_arguments {
-            (state.paths.clone(), state.arguments())
+        let names = names_to_verify(state, version);
+        // The flags of a system's manifests have their files and values already.
+        let files = if state.form.is_none() && state.needs_arguments {
+            state.arguments()
         } else {
-            (vec![state.name.clone()], Vec::new())
+            Vec::new()
         };
-        let on_result = |message| {
-            if let Message::Scenario(result) = message
-                && is_of(state, &result)
-            {
-                (self.on_scenario)(version.side, *result);
-            }
-        };
-        let invocation = Invocation {
-            version,
-            names: &names,
-            options: &options,
-            files: &arguments,
-            load: self.load(state).await,
-        };
-        let mut results = self.verify(invocation, on_result).await?;
+        let load = self.load_of(state).await;
+        let call = VerifyCall { version, names: &names, options: &options, files: &files, load };
+        let on_message = |message| self.forward_result(message, state, version.side);
+        let mut results = self.verify(call, on_message).await?;
 
-        results.scenarios.retain(|scenario| is_of(state, scenario));
+        results.scenarios.retain(|scenario| belongs_to(scenario, state));
         for scenario in &mut results.scenarios {
             scenario.system.clone_from(&state.name);
         }
         Ok(VersionVerdict { results, new_key: Some(key) })
     }
 
-    /// Runs the features of the base in the folder of the change, and with its confinement.
-    async fn replaced(&self, before: &Results) -> Result<Results, Problem> {
+    /// Passes the result of a scenario on while its run continues.
+    fn forward_result(&self, message: Message, state: &State, side: usize) {
+        if let Message::Scenario(result) = message
+            && belongs_to(&result, state)
+        {
+            (self.on_scenario)(side, *result);
+        }
+    }
+
+    /// Runs the base's scenarios that the change edits or removes, in the folder of the change and
+    /// with its confinement. `before` has the results of the base.
+    async fn run_replaced(&self, before: &Results) -> Result<Results, Problem> {
         let set = self.set;
-        let (Some(rules), Some(selected), [Some(old), Some(new)]) =
-            (&set.rules, &self.job.scenarios, &set.states)
-        else {
-            return Ok(Results::default());
-        };
+        let Some(rules) = &set.rules else { return Ok(Results::default()) };
+        let Some(selected) = &self.job.scenarios else { return Ok(Results::default()) };
+        let [Some(old), Some(new)] = &set.states else { return Ok(Results::default()) };
+
         let scenarios = &rules.replaced_scenarios() & selected;
         if scenarios.is_empty() || before.scenarios.is_empty() {
             return Ok(Results::default());
-        } else if !set.has_other_content() {
+        }
+        if !set.has_other_content() {
             return Ok(before.clone());
         }
 
@@ -257,20 +268,15 @@ impl JobRun<'_> {
             set.name
         ));
         let [base, change] = self.runs.versions;
-        let features =
-            normal(&base.folder.join(base.features_of(&old.name, &self.runs.configs[0])?));
+        let features = base.features_of(&old.name, &self.runs.configs[BASE])?;
         let mut options = self.options_with_events(change);
         options.comparison.scenarios = Some(scenarios);
-        options.comparison.features.insert(new.name.clone(), features);
+        options.comparison.features.insert(new.name.clone(), normal(&base.folder.join(features)));
+
         let names = std::slice::from_ref(&new.name);
-        let invocation = Invocation {
-            version: change,
-            names,
-            options: &options,
-            files: &[],
-            load: self.load(old).await,
-        };
-        let results = self.verify(invocation, drop).await?;
+        let load = self.load_of(old).await;
+        let call = VerifyCall { version: change, names, options: &options, files: &[], load };
+        let results = self.verify(call, drop).await?;
 
         let has_replaced =
             |run: &Results| run.scenarios.iter().any(|result| rules.is_of_replaced(result));
@@ -284,64 +290,74 @@ impl JobRun<'_> {
         Ok(results)
     }
 
-    /// Applies the set as it is after the change over the set as it was.
-    async fn upgrade(&self) -> Result<Results, Problem> {
-        let version = &self.runs.versions[1];
-        let events = &self.job.events;
-        let is_asked = (events.is_empty()
-            || events.iter().any(|choice| choice.includes(Event::Upgrade)))
-            && self.what(version).takes("GEN-9");
-        let (None, [Some(old), Some(new)]) = (&self.set.rules, &self.set.states) else {
-            return Ok(Results::default());
-        };
-        let running = [old, new].map(|state| state.running.hashes());
-        // If the objects stay, the other events try the changed clients. Without those, the upgrade
-        // must.
-        let is_needed =
-            old.hashes != new.hashes || running[0] != running[1] || self.is_only_upgrade();
-        let has_redis_in_both = !old.redis.is_empty() && !new.redis.is_empty();
-        if !(is_asked && is_needed && has_redis_in_both) {
+    /// Applies the changed manifests over the running base, or takes the results from the cache.
+    async fn run_upgrade(&self) -> Result<Results, Problem> {
+        let [Some(old), Some(new)] = &self.set.states else { return Ok(Results::default()) };
+        if self.set.rules.is_some() || !self.is_upgrade_selected() {
             return Ok(Results::default());
         }
 
-        let mut options = self.options(version, &self.what(version).of_a_path());
+        // If the objects stay the same, the other events test the changed clients. Without other
+        // events, the upgrade must do that.
+        let running = [old, new].map(|state| state.running.hashes());
+        let objects_differ = old.hashes != new.hashes || running[BASE] != running[CHANGE];
+        let is_needed = objects_differ || self.is_only_upgrade();
+        let has_redis_in_both = !old.redis.is_empty() && !new.redis.is_empty();
+        if !is_needed || !has_redis_in_both {
+            return Ok(Results::default());
+        }
+
+        let version = &self.runs.versions[CHANGE];
+        let mut options = self.options(version, &self.selection(version).of_a_path());
         options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
         options.comparison.is_old_supplied = true;
+
         let images = [old, new].map(|state| self.runs.docker_images.of(state));
-        let key =
-            self.key(1, (&self.set.name, &old.content, &new.places, &running, images), &options);
-        if let Some(known) = self.cached(&key) {
-            return Ok(known);
+        let content = (&self.set.name, &old.content, &new.places, &running, images);
+        let key = self.cache_key(CHANGE, content, &options);
+        if let Some(results) = self.cached(&key) {
+            return Ok(results);
         }
 
-        // The old manifests are rendered already, with their own values.
-        let file = tempfile::Builder::new()
-            .prefix("base")
-            .suffix(".yaml")
-            .tempfile_in(version.top.with_file_name(""));
-        let file = file.context("there is no temporary file")?.into_temp_path();
-        fs::write(&file, old.running.with_annotated_lives().to_yaml()?)
-            .context("the old manifests cannot be written")?;
-        let from = ["--from".to_owned(), file.display().to_string()];
+        let results = self.verify_upgrade(old, new, &options).await?;
+        self.cache_unless_racy(&key, &results, &Results::default());
+        Ok(results)
+    }
+
+    /// Runs `verify --from` with the objects of the base in a temporary file.
+    async fn verify_upgrade(
+        &self,
+        old: &State,
+        new: &State,
+        options: &VerifyOptions,
+    ) -> Result<Results, Problem> {
+        let version = &self.runs.versions[CHANGE];
+        let old_file = write_running_objects(old, version)?;
+        let old_path = old_file.display().to_string();
+
         let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
         let load = load_of_events(new, 1).await;
-        let files = [&new.arguments()[..], &from].concat();
-        let report = self
-            .verify(
-                Invocation { version, names: &paths, options: &options, files: &files, load },
-                drop,
-            )
-            .await?;
+        let mut files = new.arguments();
+        files.extend(["--from".to_owned(), old_path.clone()]);
+        let call = VerifyCall { version, names: &paths, options, files: &files, load };
+        let report = self.verify(call, drop).await?;
 
         let mut report = serde_json::json!(report);
-        name_the_base(&mut report, &from[1]);
+        hide_temporary_file(&mut report, &old_path);
         let mut results: Results =
             serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
         for scenario in &mut results.scenarios {
-            scenario.system = self.set.names[1].clone().unwrap_or_default();
+            scenario.system = self.set.names[CHANGE].clone().unwrap_or_default();
         }
-        self.cache(&key, &results, &Results::default());
         Ok(results)
+    }
+
+    /// Whether both the events of the job and the user's `--guarantee` include the upgrade.
+    fn is_upgrade_selected(&self) -> bool {
+        let events = &self.job.events;
+        let has_event =
+            events.is_empty() || events.iter().any(|choice| choice.includes(Event::Upgrade));
+        has_event && self.selection(&self.runs.versions[CHANGE]).takes(UPGRADE_GUARANTEE)
     }
 
     fn is_only_upgrade(&self) -> bool {
@@ -349,8 +365,8 @@ impl JobRun<'_> {
             && self.job.events.iter().all(|choice| *choice == Choice::One(Event::Upgrade))
     }
 
-    /// The load of the run of one version.
-    async fn load(&self, state: &State) -> Load {
+    /// Returns the pods that this job needs for one version.
+    async fn load_of(&self, state: &State) -> PodLoad {
         if self.job.scenarios.is_none() {
             return load_of_events(state, self.job.event_count(state.is_single(None))).await;
         }
@@ -358,11 +374,11 @@ impl JobRun<'_> {
         let mut cases = state.cases();
         cases.retain(|case| self.job.has(case));
         let pods = order(&cases).await.into_iter().map(|(_, weight)| weight.max(1)).sum();
-        Load { pods, pods_per_job: 1 }
+        PodLoad { pods, pods_per_job: 1 }
     }
 
-    fn what(&self, version: &Version) -> Selection {
-        let form = self.set.states[version.side].as_ref().and_then(|state| state.form.clone());
+    /// Returns the selection with which `verify` reads one version of the set.
+    fn selection(&self, version: &Version) -> Selection {
         // Fingerprints select the scenarios of a system, because the id of a Rule may differ
         // between the versions.
         let guarantees = if self.is_repeat || self.job.scenarios.is_some() {
@@ -370,23 +386,31 @@ impl JobRun<'_> {
         } else {
             self.runs.asked.what.guarantees.clone()
         };
+
+        let form = self.set.states[version.side].as_ref().and_then(|state| state.form.clone());
         Selection { guarantees, ..form.unwrap_or_else(|| version.what(self.runs.asked)) }
     }
 
-    /// With the events that need only one version.
-    fn options_with_events(&self, version: &Version) -> Options {
-        let mut options = self.options(version, &self.what(version));
-        let events =
-            self.job.events.iter().filter(|choice| **choice != Choice::One(Event::Upgrade));
-        options.flags.extend(events.flat_map(|event| ["--event".to_owned(), event.to_string()]));
+    /// Returns the options with an `--event` for each event of the job but the upgrade, which needs
+    /// both versions.
+    fn options_with_events(&self, version: &Version) -> VerifyOptions {
+        let mut options = self.options(version, &self.selection(version));
+        for event in &self.job.events {
+            if *event != Choice::One(Event::Upgrade) {
+                options.flags.extend(["--event".to_owned(), event.to_string()]);
+            }
+        }
         options
     }
 
-    fn options(&self, version: &Version, what: &Selection) -> Options {
+    fn options(&self, version: &Version, selection: &Selection) -> VerifyOptions {
         let uses = Uses::of(self.set, self.runs.configs);
-        let mut flags =
-            Selection { jobs: None, ..what.clone() }.options(self.runs.asked.config.as_deref());
-        flags.extend((!uses.are_all_caches).then(|| "--all-findings".to_owned()));
+        let without_jobs = Selection { jobs: None, ..selection.clone() };
+        let mut flags = without_jobs.options(self.runs.asked.config.as_deref());
+        if !uses.are_all_caches {
+            flags.push("--all-findings".to_owned());
+        }
+
         let comparison = Comparison {
             uses: uses.stated,
             unchanged: self.set.unchanged(),
@@ -394,20 +418,22 @@ impl JobRun<'_> {
             scenarios: self.job.scenarios.clone(),
             ..Comparison::default()
         };
-        Options { flags, comparison }
+        VerifyOptions { flags, comparison }
     }
 
-    /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides
-    /// it, and the trust decides what may run.
-    fn key(&self, side: usize, content: impl Hash, options: &Options) -> String {
-        let Runs { configs, asked, programs, .. } = self.runs;
+    /// Returns the key of a verdict in the cache.
+    ///
+    /// It includes the limits, because the failover time of an operator can decide a verdict, and
+    /// the trust, because that decides what may run.
+    fn cache_key(&self, side: usize, content: impl Hash, options: &VerifyOptions) -> String {
+        let request = self.runs.asked;
         digest((
             content,
-            &configs[side].limits,
-            &programs[side],
+            &self.runs.configs[side].limits,
+            &self.runs.programs[side],
             options,
-            asked.trust_change,
-            asked.variables,
+            request.trust_change,
+            request.variables,
         ))
     }
 
@@ -415,40 +441,34 @@ impl JobRun<'_> {
         if self.is_repeat { None } else { VerdictCache::read(key) }
     }
 
+    /// Waits for a share of the pod budget, and runs `verify` in a child process.
     async fn verify(
         &self,
-        invocation: Invocation<'_>,
-        on_result: impl FnMut(Message),
+        call: VerifyCall<'_>,
+        on_message: impl FnMut(Message),
     ) -> Result<Results, Problem> {
-        let Invocation { version, names, options, files, load } = invocation;
-        let share = self.runs.budget.take(load.pods).await?;
+        let version = call.version;
+        let share = self.runs.budget.take(call.load.pods).await?;
         if self.stop.is_cancelled() {
             return Err(Problem::interrupted());
         }
 
-        // A comparison must not depend on timing, so the limits of the config file are left out.
-        let what = self.what(version);
-        let own = ["--evidence", &what.evidence.display().to_string(), "--no-config-limits", "--"]
-            .map(str::to_owned);
-        let jobs = if what.is_local {
-            Some((share.pods / load.pods_per_job).max(1))
-        } else {
-            what.jobs.map(usize::from)
-        };
-        let jobs = Vec::from_iter(jobs.map(|jobs| format!("--jobs={jobs}")));
-        let call = Call {
-            request: protocol::Request::Compare(options.comparison.clone()),
-            arguments: &[&options.flags[..], files, &jobs, &own, names].concat(),
+        let selection = self.selection(version);
+        let arguments = call.arguments(&selection, share.pods);
+        let child = Call {
+            request: protocol::Request::Compare(call.options.comparison.clone()),
+            arguments: &arguments,
             folder: &version.folder,
-            trust: &what.trust,
+            trust: &selection.trust,
             shows_log: false,
         };
-        let ended = call.run_until(self.stop, on_result).await?;
+        let ended = child.run_until(self.stop, on_message).await?;
+
         let mut results = match ended.results {
             Some((results, _)) if !results.interrupted => results,
             None if !self.stop.is_cancelled() && ended.exit != Some(Exit::Interrupted) => {
                 self.stop.cancel();
-                let when = ["before", "after"][version.side];
+                let when = if version.side == BASE { "before" } else { "after" };
                 return Err(anyhow::anyhow!(
                     "the manifests could not be tested as they were {when} the change\n{}",
                     ended.failure()
@@ -458,69 +478,132 @@ impl JobRun<'_> {
             _ => return Err(Problem::interrupted()),
         };
 
-        // What cannot run is compared without a run.
-        let is_untested = |scenario: &ScenarioResult| {
-            scenario.survival.as_ref().is_some_and(|survival| {
-                survival.container.is_empty() && version.untested.contains(&survival.redis)
-            })
-        };
-        results.scenarios.retain(|scenario| !is_untested(scenario));
+        // The releases and resources that cannot run are compared without a run.
+        results.scenarios.retain(|scenario| !is_of_untested(scenario, version));
         Ok(results)
     }
 }
 
-async fn load_of_events(state: &State, events: usize) -> Load {
-    let pods = state.rendered.subject.weight().await;
-    // `verify` counts the pods of a set as fewer, but their Sentinels and probes use the processors
-    // even while an event waits.
-    let pods_per_job = if state.is_single(None) { 1 } else { pods.min(PODS_OF_AN_EVENT) };
-    Load { pods: pods * events, pods_per_job }
+impl VerifyCall<'_> {
+    /// Builds the command line for a run that may start `granted_pods` at once.
+    fn arguments(&self, selection: &Selection, granted_pods: usize) -> Vec<String> {
+        let mut arguments = self.options.flags.clone();
+        arguments.extend_from_slice(self.files);
+
+        let jobs = if selection.is_local {
+            Some((granted_pods / self.load.pods_per_job).max(1))
+        } else {
+            selection.jobs.map(usize::from)
+        };
+        if let Some(jobs) = jobs {
+            arguments.push(format!("--jobs={jobs}"));
+        }
+
+        arguments.extend(["--evidence".to_owned(), selection.evidence.display().to_string()]);
+        // A comparison must not depend on timing, so the limits of the config file are left out.
+        arguments.push("--no-config-limits".to_owned());
+        arguments.push("--".to_owned());
+        arguments.extend_from_slice(self.names);
+        arguments
+    }
 }
 
-/// A Redis that the change does not touch decides nothing, even if it ran.
-fn without_unchanged(mut verdicts: [Results; 3], set: &Set) -> [Results; 3] {
+/// Returns the system or the paths that `verify` takes for one version of a set.
+fn names_to_verify(state: &State, version: &Version) -> Vec<String> {
+    if state.form.is_some() {
+        state.paths.iter().map(|path| version.as_path(path)).collect()
+    } else if state.needs_arguments {
+        state.paths.clone()
+    } else {
+        vec![state.name.clone()]
+    }
+}
+
+/// Writes the objects that an upgrade starts from into a temporary file beside the versions. They
+/// are rendered already, with the values of the base.
+fn write_running_objects(old: &State, version: &Version) -> Result<TempPath, Problem> {
+    let file = tempfile::Builder::new()
+        .prefix("base")
+        .suffix(".yaml")
+        .tempfile_in(version.top.with_file_name(""))
+        .context("there is no temporary file")?
+        .into_temp_path();
+    fs::write(&file, old.running.with_annotated_lives().to_yaml()?)
+        .context("the old manifests cannot be written")?;
+    Ok(file)
+}
+
+async fn load_of_events(state: &State, event_count: usize) -> PodLoad {
+    let pods = state.rendered.subject.weight().await;
+    // `verify` counts the pods of an event as fewer than they are, but their Sentinels and probes
+    // use the processors even while the event waits.
+    let pods_per_job = if state.is_single(None) { 1 } else { pods.min(PODS_OF_AN_EVENT) };
+    PodLoad { pods: pods * event_count, pods_per_job }
+}
+
+/// Removes the events of each Redis that the change does not affect. They decide nothing, even if
+/// they ran.
+fn drop_unchanged_redis(verdicts: &mut [Results; 3], set: &Set) {
     let unchanged = set.unchanged();
-    for verdict in &mut verdicts {
+    for verdict in verdicts {
         verdict.scenarios.retain(|scenario| {
             scenario.survival.as_ref().is_none_or(|survival| !unchanged.contains(&survival.redis))
         });
     }
-    verdicts
 }
 
-/// Replaces each place in the temporary file of the old manifests, whose name and lines tell a
-/// reader nothing.
-fn name_the_base(report: &mut Value, file: &str) {
-    const BASE: &str = "the base of the change";
+/// Whether the result is that of an event on a release or resource that cannot run.
+fn is_of_untested(result: &ScenarioResult, version: &Version) -> bool {
+    let Some(survival) = &result.survival else { return false };
+    survival.container.is_empty() && version.untested.contains(&survival.redis)
+}
+
+/// Replaces each place in the temporary file of the old manifests, throughout a report. The name
+/// and the lines of that file mean nothing to a reader.
+fn hide_temporary_file(report: &mut Value, file: &str) {
     if report["file"] == file {
-        (report["line"], report["column"]) = (Value::from(0), Value::from(0));
+        report["line"] = Value::from(0);
+        report["column"] = Value::from(0);
     }
+
     match report {
-        Value::Array(items) => items.iter_mut().for_each(|item| name_the_base(item, file)),
-        Value::Object(fields) => fields.values_mut().for_each(|field| name_the_base(field, file)),
+        Value::Array(items) => {
+            for item in items {
+                hide_temporary_file(item, file);
+            }
+        }
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                hide_temporary_file(field, file);
+            }
+        }
         Value::String(text) => {
             while let Some((before, after)) = text.split_once(file) {
-                let numbers = after
-                    .split(|c: char| c != ':' && !c.is_ascii_digit())
-                    .next()
-                    .unwrap_or_default()
-                    .trim_end_matches(':');
-                *text = [before, BASE, after.strip_prefix(numbers).unwrap_or(after)].concat();
+                *text = [before, "the base of the change", without_line_numbers(after)].concat();
             }
         }
         _ => {}
     }
 }
 
-/// Whether a result belongs to this set. A folder may hold other deployments, or have the name of a
-/// system.
-fn is_of(state: &State, result: &ScenarioResult) -> bool {
-    let has_its_name = normal(result.system.as_ref()) == normal(state.name.as_ref());
+/// Strips a leading `:line:column` off the text that follows a file name.
+fn without_line_numbers(text: &str) -> &str {
+    let mut parts = text.split(|letter: char| letter != ':' && !letter.is_ascii_digit());
+    let numbers = parts.next().unwrap_or_default().trim_end_matches(':');
+    &text[numbers.len()..]
+}
+
+/// Whether a result belongs to this deployment. A folder may hold other deployments too, or have
+/// the name of a system.
+fn belongs_to(result: &ScenarioResult, state: &State) -> bool {
+    if state.form.is_some() {
+        return true;
+    }
+    if state.has_guarantees {
+        return result.system == state.name;
+    }
+
+    let has_same_path = normal(result.system.as_ref()) == normal(state.name.as_ref());
     let is_of_a_path = result.survival.is_some() || is_generic(&result.guarantee);
-    state.form.is_some()
-        || if state.has_guarantees {
-            result.system == state.name
-        } else {
-            has_its_name && is_of_a_path
-        }
+    has_same_path && is_of_a_path
 }

@@ -1,7 +1,7 @@
 //! Finds the scenarios that run in neither version, although the change edits what they check.
 //!
-//! Only a gap that a tool or another wording would close counts. What the target cannot do blocks
-//! nothing.
+//! A scenario counts only if a tool or another wording of its steps would let it run. One that the
+//! target cannot run at all blocks nothing.
 
 use super::{
     digest::digest,
@@ -23,7 +23,7 @@ use crate::{
 use std::path::Path;
 
 /// A part of the manifests that a scenario checks.
-enum Checked {
+enum CheckedPart {
     /// Alert rules, monitors and dashboards.
     Monitoring,
     NetworkPolicies,
@@ -31,18 +31,18 @@ enum Checked {
     Image(String),
     /// The configuration of the workload with this name, or of those behind the Service.
     Workload(String),
-    /// The whole object if there is no JSON pointer.
+    /// One field of the object with this name, or the whole object if there is no JSON pointer.
     Object {
         name: String,
         pointer: Option<String>,
     },
     File(String),
     RedisConfiguration,
-    /// All that Redis needs.
+    /// All objects that Redis needs.
     Deployment,
 }
 
-/// Those of the results of the changed manifests that have no verdict on something that the change
+/// Returns the results in `after` whose scenario did not get to check something that the change
 /// edits.
 pub(super) fn results<'r>(set: &Set, after: &'r [ScenarioResult]) -> Vec<&'r ScenarioResult> {
     let [Some(old), Some(new)] = &set.states else { return Vec::new() };
@@ -51,10 +51,8 @@ pub(super) fn results<'r>(set: &Set, after: &'r [ScenarioResult]) -> Vec<&'r Sce
         for result in
             after.iter().filter(|result| is_result_of(result, &case.guarantee, &case.scenario))
         {
-            if left_unchecked(&case, result)
-                .iter()
-                .any(|part| part.digests(old, &case) != part.digests(new, &case))
-            {
+            let unchecked = left_unchecked(&case, result);
+            if unchecked.iter().any(|part| part.digests(old, &case) != part.digests(new, &case)) {
                 unguarded.push(result);
             }
         }
@@ -62,18 +60,19 @@ pub(super) fn results<'r>(set: &Set, after: &'r [ScenarioResult]) -> Vec<&'r Sce
     unguarded
 }
 
-fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<Checked> {
+/// Returns the parts that the scenario should have checked, if it could not run.
+fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
     let is_absent = result.cause.as_ref().is_some_and(|cause| cause.absent);
     let mut parts = match &result.outcome {
         Outcome::Unsupported { capability: Capability::Program(image), .. } => {
             // The events test Redis itself.
-            let named = checked_by_steps(case, result)
-                .into_iter()
-                .filter(|part| matches!(part, Checked::File(_) | Checked::Object { .. }));
-            named.chain([Checked::Image(image.clone())]).collect()
+            let mut parts = checked_by_steps(case, result);
+            parts.retain(|part| matches!(part, CheckedPart::File(_) | CheckedPart::Object { .. }));
+            parts.push(CheckedPart::Image(image.clone()));
+            parts
         }
         Outcome::Unsupported { capability: Capability::NetworkPolicies, .. } => {
-            vec![Checked::NetworkPolicies]
+            vec![CheckedPart::NetworkPolicies]
         }
         Outcome::Broken { .. } => checked_by_steps(case, result),
         // A team cannot reword a built-in scenario.
@@ -82,17 +81,19 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<Checked> {
         }
         _ => return Vec::new(),
     };
+
     if case.scenario.steps.have(Property::ReadsMonitoring) {
-        parts.push(Checked::Monitoring);
+        parts.push(CheckedPart::Monitoring);
     }
     parts
 }
 
-fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<Checked> {
+/// Infers from the steps of a scenario which parts it checks.
+fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
     let steps = &case.scenario.steps;
     let mut parts = Vec::new();
     for step in steps {
-        parts.extend(files_read_by(step).into_iter().map(Checked::File));
+        parts.extend(files_read_by(step).into_iter().map(CheckedPart::File));
         let pointer = step
             .value
             .split(['"', '\''])
@@ -100,107 +101,109 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<Checked> {
             .map(str::to_owned);
         for (kind, name) in named_by(step) {
             match kind {
-                "object" => parts.push(Checked::Object { name, pointer: pointer.clone() }),
+                "object" => parts.push(CheckedPart::Object { name, pointer: pointer.clone() }),
                 "file" | "variant" | "rule" => {}
-                _ => parts.push(Checked::Workload(name)),
+                _ => parts.push(CheckedPart::Workload(name)),
             }
         }
     }
     if steps.have(Property::RunsRunbook) {
-        parts.push(Checked::File("README.md".into()));
+        parts.push(CheckedPart::File("README.md".into()));
     }
 
     // With an undefined step nothing runs, and only its names show what the scenario is about.
     let has_begun = !result.steps.is_empty();
-    let asks_redis = steps.have(Property::SendsRedisCommand)
-        || parts.is_empty() && !steps.have(Property::ReadsMonitoring);
+    let names_nothing = parts.is_empty() && !steps.have(Property::ReadsMonitoring);
+    let asks_redis = steps.have(Property::SendsRedisCommand) || names_nothing;
     if steps.have(Property::InjectsFault) || steps.have(Property::InjectsEvent) {
-        parts.push(Checked::Deployment);
+        parts.push(CheckedPart::Deployment);
     } else if has_begun && asks_redis {
         parts.push(if case.reads_only_files() {
-            Checked::Deployment
+            CheckedPart::Deployment
         } else {
-            Checked::RedisConfiguration
+            CheckedPart::RedisConfiguration
         });
     }
     parts
 }
 
-impl Checked {
-    /// Equal in both versions unless the change edits this part, in the manifests or in a variant
-    /// that the scenario names.
+impl CheckedPart {
+    /// Returns digests that are equal in both versions unless the change edits this part, either in
+    /// the manifests or in a variant that the scenario names.
     fn digests(&self, state: &State, case: &Case) -> Vec<String> {
-        let files = |name: &Path| {
-            state
-                .files
-                .iter()
-                .filter(|(file, _)| file.ends_with(name))
-                .map(|(_, hash)| hash.clone())
-                .collect()
-        };
-        let mut all: Vec<String> = match self {
-            Self::File(name) => files(Path::new(name.rsplit("./").next().unwrap_or(name))),
-            Self::Monitoring => files(Dashboard::file_name()),
+        let mut digests = match self {
+            Self::File(name) => {
+                let without_dots = name.rsplit("./").next().unwrap_or(name);
+                digests_of_files(state, Path::new(without_dots))
+            }
+            Self::Monitoring => digests_of_files(state, Dashboard::file_name()),
             _ => Vec::new(),
         };
 
-        let named =
-            case.scenario.steps.iter().flat_map(named_by).filter(|(kind, _)| *kind == "variant");
-        for set in
-            named.filter_map(|(_, name)| state.variants.get(&name)).chain([&state.rendered.set])
-        {
-            all.extend(self.digests_of_objects(set));
+        for (kind, name) in case.scenario.steps.iter().flat_map(named_by) {
+            if kind == "variant"
+                && let Some(variant) = state.variants.get(&name)
+            {
+                digests.extend(self.digests_of_objects(variant));
+            }
         }
-        all.sort();
-        all
+        digests.extend(self.digests_of_objects(&state.rendered.set));
+        digests.sort();
+        digests
     }
 
     fn digests_of_objects(&self, set: &ManifestSet) -> Vec<String> {
         let index = Index::of(set);
-        let configurations = |is_checked: &dyn Fn(&Workload<'_>) -> bool| {
-            set.workloads()
-                .filter(|workload| is_checked(workload))
-                .map(|workload| configuration(&workload, &index))
-                .collect()
-        };
         match self {
             Self::File(_) => Vec::new(),
-            Self::Monitoring => monitoring(set),
+            Self::Monitoring => monitoring_contents(set),
             Self::NetworkPolicies => {
                 set.of_kind("NetworkPolicy").map(|policy| policy.json["spec"].to_string()).collect()
             }
-            Self::Image(image) => configurations(&|workload| runs_image(workload, image)),
-            Self::Workload(name) => {
-                let services: Vec<&Object> =
-                    set.of_kind("Service").filter(|service| service.is_called(name)).collect();
-                configurations(&|workload| {
-                    workload.object.is_called(name)
-                        || services.iter().any(|service| leads_to(service, workload))
-                })
-            }
+            Self::Image(image) => configurations(&index, |workload| runs_image(workload, image)),
+            Self::Workload(name) => configurations_by_name(&index, name),
             Self::Object { name, pointer } => {
-                let objects = set.objects.iter().filter(|object| object.is_called(name));
-                objects
-                    .map(|object| {
-                        object
-                            .at(pointer.as_deref().unwrap_or_default())
-                            .unwrap_or(&object.json)
-                            .to_string()
-                    })
-                    .collect()
+                let pointer = pointer.as_deref().unwrap_or_default();
+                let named = set.objects.iter().filter(|object| object.is_called(name));
+                named.map(|object| object.at(pointer).unwrap_or(&object.json).to_string()).collect()
             }
             Self::RedisConfiguration => {
                 let roles = Roles::of(set);
-                configurations(&|workload| {
-                    roles.servers().any(|server| server.id.workload == workload.object.key())
-                })
+                configurations(&index, |workload| runs_server(workload, &roles))
             }
             Self::Deployment => index.relevant(&Roles::of(set)).map(Object::hash).collect(),
         }
     }
 }
 
-fn monitoring(set: &ManifestSet) -> Vec<String> {
+/// Returns the digests of the files that scenarios can read and whose paths end with `name`.
+fn digests_of_files(state: &State, name: &Path) -> Vec<String> {
+    let matching = state.files.iter().filter(|(file, _)| file.ends_with(name));
+    matching.map(|(_, hash)| hash.clone()).collect()
+}
+
+/// Returns a digest of the configuration of each selected workload.
+fn configurations(index: &Index<'_>, is_selected: impl Fn(&Workload<'_>) -> bool) -> Vec<String> {
+    let selected = index.all.workloads().filter(is_selected);
+    selected.map(|workload| configuration_digest(&workload, index)).collect()
+}
+
+/// Returns the digests for the workloads that have this name, or are behind a Service that has it.
+fn configurations_by_name(index: &Index<'_>, name: &str) -> Vec<String> {
+    let services: Vec<&Object> =
+        index.all.of_kind("Service").filter(|service| service.is_called(name)).collect();
+    configurations(index, |workload| {
+        workload.object.is_called(name)
+            || services.iter().any(|service| leads_to(service, workload))
+    })
+}
+
+fn runs_server(workload: &Workload<'_>, roles: &Roles) -> bool {
+    roles.servers().any(|server| server.id.workload == workload.object.key())
+}
+
+/// Returns the contents of all alert rules, monitors and dashboards.
+fn monitoring_contents(set: &ManifestSet) -> Vec<String> {
     let objects = set
         .objects
         .iter()
@@ -212,14 +215,16 @@ fn monitoring(set: &ManifestSet) -> Vec<String> {
     contents.chain(dashboards).collect()
 }
 
-/// With any tag, so that a release of an application is no edit.
+/// Whether the workload has the image with any tag, so that a new release of an application is not
+/// an edit.
 fn runs_image(workload: &Workload<'_>, image: &str) -> bool {
     let mut images = workload.containers().filter_map(|container| container.json["image"].as_str());
     images.any(|own| without_tag(own) == without_tag(image))
 }
 
-/// The commands and variables of a workload, and the ConfigMaps and Secrets that it uses.
-fn configuration(workload: &Workload<'_>, index: &Index<'_>) -> String {
+/// Returns a digest of the commands and variables of a workload, and of the ConfigMaps and Secrets
+/// that it uses.
+fn configuration_digest(workload: &Workload<'_>, index: &Index<'_>) -> String {
     let fields = workload.containers().flat_map(|container| {
         ["command", "args", "env"].map(|field| container.json[field].to_string())
     });

@@ -1,7 +1,18 @@
-//! Names the edited files that define a Redis and that no deployment reads, such as those of
-//! Terraform. It never lets a change pass.
+//! Reports the edited files that affect Redis and that no run reads.
+//!
+//! These are files that define a Redis outside any deployment, such as those of Terraform, and the
+//! sources of images that Compose builds. This check can only hold a change back, never let it
+//! pass.
 
-use super::{diff::Diff, gaps::Gap, runbook, set::Set, side::Side, state::State, version::Version};
+use super::{
+    diff::Diff,
+    gaps::Gap,
+    runbook,
+    set::Set,
+    side::Side,
+    state::State,
+    version::{BASE, CHANGE, Version},
+};
 use crate::{
     manifest::{
         Concern, Object, compose,
@@ -19,9 +30,9 @@ use std::{
 };
 
 /// Extensions of the files in a build context that are seldom part of the program.
-const NO_CODE: [&str; 2] = ["md", "feature"];
+const NON_CODE_EXTENSIONS: [&str; 2] = ["md", "feature"];
 
-/// The inputs of these sets and of the releases that rendering has shown.
+/// Returns the files that these sets and all declared releases are made from.
 pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> BTreeSet<PathBuf> {
     let mut read: BTreeSet<PathBuf> = sets.iter().flat_map(|set| &set.sources).cloned().collect();
     for side in sides {
@@ -32,154 +43,211 @@ pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> BTreeSet<Pa
     read
 }
 
+/// The parts of an edited file that define a Redis, in both versions.
+struct FileDefinitions<'f> {
+    file: &'f Path,
+    old: BTreeSet<String>,
+    new: BTreeSet<String>,
+}
+
+/// Reports each edited file that is not among the `read` ones and whose definition of a Redis
+/// changes.
 pub(super) fn report(
     sides: &[Side<'_>; 2],
     diff: &Diff,
     read: &BTreeSet<PathBuf>,
     changes: &mut Changes,
 ) {
-    let (version, given) = (&*sides[1].version, sides[1].asked.what.names_given());
-    let scope: Vec<PathBuf> = given
-        .iter()
-        .map(Path::new)
-        .chain(given.is_empty().then_some(Path::new("")))
-        .filter_map(|path| version.in_repository(path))
-        .collect();
-    let files = diff.edited.iter().filter(|file| {
-        !read.contains(*file)
-            && !is_foreign(file)
-            && scope.iter().any(|path| file.starts_with(path))
-    });
-    let files: Vec<_> =
-        files.map(|file| (file, sides.each_ref().map(|side| definitions(side, file)))).collect();
-    // What only moved to another file has not changed.
-    let all = [0, 1].map(|side| {
-        files.iter().flat_map(|(_, parts)| parts[side].clone()).collect::<BTreeSet<_>>()
-    });
-    for (file, parts) in &files {
-        let others = if sides.iter().all(|side| side.version.top.join(file).exists()) {
-            parts
-        } else {
-            &all
-        };
-        if (0..2).any(|side| !parts[side].is_subset(&others[1 - side])) {
-            let file = relative(&version.folder, &version.top.join(file));
-            let name = file.display().to_string();
-            let reason = format!(
-                "{name} configures a Redis that no deployment here renders; add --values if a \
-                 chart needs them, or test the result with `verify --from`"
-            );
-            Gap::of_file(file, reason).report(
-                &name,
-                true,
-                sides.each_ref().map(|side| &side.config),
-                changes,
-            );
+    let [base, change] = sides;
+    let scope = paths_in_scope(change);
+    let mut files = Vec::new();
+    for file in &diff.edited {
+        let is_in_scope = scope.iter().any(|path| file.starts_with(path));
+        if !read.contains(file) && !is_foreign(file) && is_in_scope {
+            let old = redis_definitions(base, file);
+            let new = redis_definitions(change, file);
+            files.push(FileDefinitions { file, old, new });
         }
+    }
+
+    let all_old: BTreeSet<String> = files.iter().flat_map(|file| &file.old).cloned().collect();
+    let all_new: BTreeSet<String> = files.iter().flat_map(|file| &file.new).cloned().collect();
+    for FileDefinitions { file, old, new } in &files {
+        let is_in_both_versions = sides.iter().all(|side| side.version.top.join(file).exists());
+        // A definition that only moved to another file has not changed.
+        let has_only_moved =
+            !is_in_both_versions && old.is_subset(&all_new) && new.is_subset(&all_old);
+        if old == new || has_only_moved {
+            continue;
+        }
+
+        let file = reported_path(file, change.version);
+        let name = file.display().to_string();
+        let reason = format!(
+            "{name} configures a Redis that no deployment here renders; add --values if a chart \
+             needs them, or test the result with `verify --from`"
+        );
+        Gap::of_file(file, reason).report(&name, true, [&base.config, &change.config], changes);
     }
 }
 
-/// What a file says about a Redis server. One for `--env-file` does so by the variables that a
-/// Redis service beside it uses.
-fn definitions(side: &Side<'_>, file: &Path) -> BTreeSet<String> {
-    let (top, name) = (&side.version.top, file.file_name().unwrap_or_default().to_string_lossy());
-    let has = |words: &[&str]| name.split(['.', '-', '_']).any(|word| words.contains(&word));
+/// Returns the paths that the user named, or else the whole folder, relative to the top of the
+/// repository.
+fn paths_in_scope(side: &Side<'_>) -> Vec<PathBuf> {
+    let given = side.asked.what.names_given();
+    if given.is_empty() {
+        return Vec::from_iter(side.version.in_repository(Path::new("")));
+    }
+    given.iter().filter_map(|name| side.version.in_repository(Path::new(name))).collect()
+}
+
+/// Converts a path from the top of the repository into the one that the report shows.
+fn reported_path(file: &Path, version: &Version) -> PathBuf {
+    relative(&version.folder, &version.top.join(file))
+}
+
+/// Returns the parts of a file that configure a Redis server. In a file for `--env-file`, these are
+/// the variables that a Redis service of a nearby Compose file uses.
+fn redis_definitions(side: &Side<'_>, file: &Path) -> BTreeSet<String> {
+    let top = &side.version.top;
     let mut parts = Concern::of(top, file).parts;
-    if has(&["env"]) && !has(&["example", "sample", "dist", "template"]) {
-        let projects = side
-            .survey
-            .candidates
-            .values()
-            .filter(|candidate| candidate.kind == Kind::Compose)
-            .flat_map(|candidate| &candidate.paths);
-        let projects = projects
-            .filter_map(|path| side.version.in_repository(path))
-            .filter(|path| file.starts_with(path.with_file_name("")));
-        let services: String = projects.flat_map(|path| Concern::of(top, &path).parts).collect();
-        let after_signs = services.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
-        let used: BTreeSet<&str> = after_signs
-            .filter_map(|rest| {
-                rest.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next()
-            })
-            .collect();
-        // This version may not have the file.
-        let text = fs::read_to_string(top.join(file)).unwrap_or_default();
-        let is_used = |line: &&str| {
-            line.split_once('=')
-                .is_some_and(|(name, _)| used.contains(name.trim_start_matches("export ").trim()))
-        };
-        parts.extend(text.lines().filter(is_used).map(str::to_owned));
+    if !is_env_file(file) {
+        return parts;
+    }
+
+    let services = redis_services_above(side, file);
+    let used = variables_in(&services);
+    // This version may not have the file.
+    let text = fs::read_to_string(top.join(file)).unwrap_or_default();
+    for line in text.lines() {
+        if let Some((name, _)) = line.split_once('=')
+            && used.contains(name.trim_start_matches("export ").trim())
+        {
+            parts.insert(line.to_owned());
+        }
     }
     parts
 }
 
-/// Names the edited sources of built Compose services. Both versions run the one image that Docker
-/// has.
+/// Whether the name is like `.env` or `prod.env`, and not like `.env.example`.
+fn is_env_file(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let words: Vec<&str> = name.split(['.', '-', '_']).collect();
+    let is_example =
+        words.iter().any(|word| ["example", "sample", "dist", "template"].contains(word));
+    words.contains(&"env") && !is_example
+}
+
+/// Returns the text of the Redis services in the Compose files that are beside or above a file.
+fn redis_services_above(side: &Side<'_>, file: &Path) -> String {
+    let projects = side.survey.candidates.values().filter(|project| project.kind == Kind::Compose);
+    projects
+        .flat_map(|project| &project.paths)
+        .filter_map(|path| side.version.in_repository(path))
+        .filter(|path| file.starts_with(path.with_file_name("")))
+        .flat_map(|path| Concern::of(&side.version.top, &path).parts)
+        .collect()
+}
+
+/// Returns the name of each `$NAME` and `${NAME}` in a text.
+fn variables_in(text: &str) -> BTreeSet<&str> {
+    let ends_name = |letter: char| !letter.is_alphanumeric() && letter != '_';
+    text.split('$')
+        .skip(1)
+        .filter_map(|rest| rest.trim_start_matches('{').split(ends_name).next())
+        .collect()
+}
+
+/// Reports the edited sources of the Compose services that are built. Both versions run the one
+/// image that Docker has, so no run tests these edits.
 ///
 /// An edited Dockerfile or `build` leaves the change undecided. Other sources get a warning,
 /// because nearly every change edits one.
 pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, changes: &mut Changes) {
-    let [Some(base), Some(state)] = &set.states else { return };
-    let version = &*sides[1].version;
-    for service in &state.rendered.set.objects {
+    let [Some(old), Some(new)] = &set.states else { return };
+    let [base, change] = sides;
+    for service in &new.rendered.set.objects {
         let Some((context, dockerfile)) = service.build_sources() else { continue };
-        let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
-        // The sources of a Redis are compared by this annotation.
-        let is_redis = service.json["metadata"]["annotations"][compose::BUILD].is_string();
-        if is_redis || Programs::is_configured(&sides[1].config.images, image) {
-            continue;
-        }
-        if !uses_applications(state) && !is_named_by_script(service, state, version) {
+        if !runs_built_image(service, new, change) {
             continue;
         }
 
-        let build_before = base
-            .rendered
-            .set
-            .get(&service.key())
-            .and_then(|before| build_of(before, sides[0].version));
-        let has_other_build = build_before.is_some() && build_before != build_of(service, version);
-        let edited_dockerfile = version.in_repository(dockerfile).filter(|file| diff.edits(file));
+        let edited_dockerfile =
+            change.version.in_repository(dockerfile).filter(|file| diff.edits(file));
+        let has_other_build = has_other_build(service, old, sides);
         let is_undecided = has_other_build || edited_dockerfile.is_some();
 
-        let edited_build =
-            version.in_repository(&service.place_of("/build").file).filter(|_| has_other_build);
-        let edited_code = || edited_code_in(&version.in_repository(context)?, &sides[1], diff);
-        let Some(file) = edited_dockerfile.or(edited_build).or_else(edited_code) else { continue };
+        let edited_build = if has_other_build {
+            change.version.in_repository(&service.place_of("/build").file)
+        } else {
+            None
+        };
+        let edited =
+            edited_dockerfile.or(edited_build).or_else(|| edited_code_in(context, change, diff));
+        let Some(file) = edited else { continue };
 
-        let file = relative(&version.folder, &version.top.join(file));
+        let file = reported_path(&file, change.version);
         let reason = format!(
             "the change to {} was not tested, because both versions of {} get the same image; run \
              `docker compose build`, then `verify`",
             file.display(),
             service.subject()
         );
-        Gap::of_file(file, reason).report(
-            &set.name,
-            is_undecided,
-            sides.each_ref().map(|side| &side.config),
-            changes,
-        );
+        let configs = [&base.config, &change.config];
+        Gap::of_file(file, reason).report(&set.name, is_undecided, configs, changes);
     }
 }
 
-/// The `build` of a service, in a form that is equal in every copy of the repository.
-fn build_of<'s>(service: &'s Object, version: &Version) -> Option<([Option<PathBuf>; 2], &'s str)> {
+/// Whether the service is an application whose built image a run starts.
+fn runs_built_image(service: &Object, state: &State, side: &Side<'_>) -> bool {
+    // The sources of a Redis are compared by this annotation.
+    let is_redis = service.json["metadata"]["annotations"][compose::BUILD].is_string();
+    let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
+    if is_redis || Programs::is_configured(&side.config.images, image) {
+        return false;
+    }
+    uses_applications(state) || is_named_by_script(service, state, side.version)
+}
+
+/// The `build` of a Compose service, in a form that is equal in every copy of the repository.
+#[derive(PartialEq)]
+struct ServiceBuild<'s> {
+    /// `None` if the folder is outside the repository.
+    context: Option<PathBuf>,
+    /// `None` if the file is outside the repository.
+    dockerfile: Option<PathBuf>,
+    options: &'s str,
+}
+
+/// Whether the base builds this service too, and does so in another way.
+fn has_other_build(service: &Object, old: &State, sides: &[Side<'_>; 2]) -> bool {
+    let Some(old_service) = old.rendered.set.get(&service.key()) else { return false };
+    let old_build = build_of(old_service, sides[BASE].version);
+    old_build.is_some() && old_build != build_of(service, sides[CHANGE].version)
+}
+
+fn build_of<'s>(service: &'s Object, version: &Version) -> Option<ServiceBuild<'s>> {
     let (context, dockerfile) = service.build_sources()?;
-    let paths = [version.in_repository(context), version.in_repository(dockerfile)];
-    Some((paths, service.build_options()?))
+    Some(ServiceBuild {
+        context: version.in_repository(context),
+        dockerfile: version.in_repository(dockerfile),
+        options: service.build_options()?,
+    })
 }
 
-/// The first edited file of a build context that may be part of the program.
+/// Returns the first edited file of a build context that may be part of the program.
 fn edited_code_in(context: &Path, side: &Side<'_>, diff: &Diff) -> Option<PathBuf> {
-    diff.edited.iter().find(|file| file.starts_with(context) && is_code(file, side, diff)).cloned()
+    let context = side.version.in_repository(context)?;
+    diff.edited.iter().find(|file| file.starts_with(&context) && is_code(file, side, diff)).cloned()
 }
 
+/// Whether a run of the deployment starts applications, and not only Redis.
 fn uses_applications(state: &State) -> bool {
-    let uses_one = |case: &Case| {
-        case.runs_applications() || case.scenario.steps.iter().any(needs_applications)
-    };
-    state.rendered.subject.runs_applications() || state.cases().iter().any(uses_one)
+    state.rendered.subject.runs_applications() || state.cases().iter().any(starts_applications)
+}
+
+fn starts_applications(case: &Case) -> bool {
+    case.runs_applications() || case.scenario.steps.iter().any(needs_applications)
 }
 
 /// Whether a shell step, or a script that it calls, names the service or its container, as
@@ -188,17 +256,16 @@ fn is_named_by_script(service: &Object, state: &State, version: &Version) -> boo
     if !state.has_guarantees {
         return false;
     }
+
     let mut scripts = runbook::scripts_in_steps(&state.rendered.subject.system, version.root());
-    let called = state
-        .required_files
-        .iter()
-        .filter(|file| !is_manifest_name(file))
-        .map(|file| version.top.join(file));
-    scripts.extend(
-        called
-            .filter(|file| version.trust.is_inside(file))
-            .filter_map(|file| fs::read_to_string(file).ok()),
-    );
+    for file in state.required_files.iter().filter(|file| !is_manifest_name(file)) {
+        let file = version.top.join(file);
+        if version.trust.is_inside(&file)
+            && let Ok(script) = fs::read_to_string(&file)
+        {
+            scripts.push(script);
+        }
+    }
 
     let container = service.container_name(1);
     scripts
@@ -206,23 +273,27 @@ fn is_named_by_script(service: &Object, state: &State, version: &Version) -> boo
         .any(|script| has_word(script, service.written_name()) || has_word(script, &container))
 }
 
+/// Whether the text has the word with no letter or digit next to it.
 fn has_word(text: &str, word: &str) -> bool {
-    let mut around =
-        text.match_indices(word).map(|(at, _)| (&text[..at], &text[at + word.len()..]));
-    around.any(|(before, after)| {
+    text.match_indices(word).any(|(start, _)| {
+        let before = &text[..start];
+        let after = &text[start + word.len()..];
         !before.ends_with(char::is_alphanumeric) && !after.starts_with(char::is_alphanumeric)
     })
 }
 
-/// Manifests and our config file are none: the gate compares them itself.
+/// Whether a file may be part of a program. Manifests and our config file are not: the gate
+/// compares them itself.
 fn is_code(file: &Path, side: &Side<'_>, diff: &Diff) -> bool {
     let version = &*side.version;
-    let is_text =
-        file.extension().is_some_and(|extension| NO_CODE.iter().any(|other| extension == *other));
+    let is_text = file
+        .extension()
+        .is_some_and(|extension| NON_CODE_EXTENSIONS.iter().any(|other| extension == *other));
     let is_config_file = version.in_repository(side.asked.config_file()).as_deref() == Some(file);
+
     let has_objects = diff.objects.iter().any(|object| object.place.file.as_path() == file);
     let is_manifest = has_objects
-        || is_manifest_name(file)
-            && compose::is_compose_file(&version.top.join(file), version.root());
+        || (is_manifest_name(file)
+            && compose::is_compose_file(&version.top.join(file), version.root()));
     !is_text && !is_config_file && !is_manifest
 }

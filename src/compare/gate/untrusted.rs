@@ -1,8 +1,15 @@
-//! Keeps a change from running its own programs on this machine: those come from the base.
+//! Keeps a change from running its own programs on this machine.
+//!
+//! Unless the user trusts the change, its copy gets the base's version of each script, and of each
+//! setting of the config file that reaches this machine. The report lists what was held back.
 
 use super::{
-    called::has_shebang, configs::keys_in, recipes::has_recipes, request::Request, set::Set,
-    version::Version,
+    called::has_shebang,
+    configs::keys_in,
+    recipes::has_recipes,
+    request::Request,
+    set::Set,
+    version::{BASE, CHANGE, Version},
 };
 use crate::{
     base::trust::{Confinement, REMEDY, Trust},
@@ -19,102 +26,106 @@ use std::{
 
 /// Extensions of files that count as data, unless a command names them. Scripts in features and
 /// runbooks are compared with those of the base.
-const DATA: [&str; 7] = ["yaml", "yml", "json", "conf", "acl", "feature", "md"];
+const DATA_EXTENSIONS: [&str; 7] = ["yaml", "yml", "json", "conf", "acl", "feature", "md"];
 
 /// Confines both versions, and gives the change the base's config for everything that reaches this
-/// machine.
+/// machine. `variables` are the environment variables that the user passes on.
 pub(super) fn confine(
     versions: &mut [Version; 2],
-    asked: &Request<'_>,
-    base: &Config,
-    named: &[String],
+    request: &Request<'_>,
+    base_config: &Config,
+    variables: &[String],
     changes: &mut Changes,
 ) -> Result<(), Problem> {
     for version in versions.iter_mut() {
-        version.trust = Trust::confined(Confinement {
-            top: version.top.clone(),
-            is_base: version.side == 0,
-            compose_variables: named.iter().cloned().collect(),
-            variables: base
-                .clients
-                .iter()
-                .filter_map(|client| client.password_env.clone())
-                .collect(),
-            ..Confinement::default()
-        })
-        .rooted_at(&version.folder);
+        version.trust = confined_trust(version, base_config, variables);
     }
-    let name = asked.config_file();
-    let files = versions.each_ref().map(|version| version.folder.join(name));
-    if name.is_absolute() || !files.iter().any(|file| file.is_file()) {
+
+    let config_file = request.config_file();
+    let files = versions.each_ref().map(|version| version.folder.join(config_file));
+    if config_file.is_absolute() || !files.iter().any(|file| file.is_file()) {
         return Ok(());
     }
-    let [mut old, mut new] = files.each_ref().map(|file| keys_in(file));
-    let programs: Vec<Value> = old["images"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(_, program)| program.clone())
-        .collect();
-    let mut held_back = Vec::new();
-    // Another image may get a program that the base already runs.
-    if let Some(images) = new.get_mut("images").and_then(Value::as_object_mut) {
-        let count = images.len();
-        images.retain(|_, program| programs.contains(program));
-        held_back.extend((images.len() < count).then_some("images"));
+
+    let old = keys_in(&files[BASE]);
+    let mut new = keys_in(&files[CHANGE]);
+    for key in hold_back_settings(&old, &mut new, base_config) {
+        changes.undecided.push(format!(
+            "the change to `{key}` in {} was not used; {REMEDY}",
+            config_file.display()
+        ));
     }
-    for key in ["clients", "registries"] {
-        held_back.extend((old[key] != new[key] && !new[key].is_null()).then_some(key));
-        new[key] = old[key].clone();
-    }
-    held_back.extend(hold_back_start(base, &mut new).then_some("start"));
-    changes.undecided.extend(
-        held_back.iter().map(|key| {
-            format!("the change to `{key}` in {} was not used; {REMEDY}", name.display())
-        }),
-    );
-    for (config, file) in [&mut old, &mut new].into_iter().zip(&files) {
-        for program in config
-            .get_mut("images")
-            .and_then(Value::as_object_mut)
-            .into_iter()
-            .flatten()
-            .map(|(_, program)| program)
-        {
-            if let Some(path) = program.as_str().filter(|path| path.contains('/')) {
-                *program = json!(files[0].with_file_name(path));
-            }
-        }
-        config
-            .as_object_mut()
-            .into_iter()
-            .for_each(|keys| keys.retain(|_, value| !value.is_null()));
-        remove(file)
-            .and_then(|()| fs::write(file, config.to_string()))
-            .context("the config file cannot be copied")?;
+
+    for (mut config, file) in [old, new].into_iter().zip(&files) {
+        use_programs_of_base(&mut config, &files[BASE]);
+        write_config(config, file).context("the config file cannot be copied")?;
     }
     Ok(())
 }
 
-/// Gives each system the base's `start`, if the change lets more start. Returns whether it does.
-fn hold_back_start(base: &Config, changed: &mut Value) -> bool {
-    let mut starts_more = false;
-    let Some(systems) = changed.get_mut("systems").and_then(Value::as_object_mut) else {
+fn confined_trust(version: &Version, base_config: &Config, variables: &[String]) -> Trust {
+    let password_variables =
+        base_config.clients.iter().filter_map(|client| client.password_env.clone());
+    let confinement = Confinement {
+        top: version.top.clone(),
+        is_base: version.side == BASE,
+        compose_variables: variables.iter().cloned().collect(),
+        variables: password_variables.collect(),
+        ..Confinement::default()
+    };
+    Trust::confined(confinement).rooted_at(&version.folder)
+}
+
+/// Reverts the settings in the `new` config file that reach this machine. Returns the keys whose
+/// edits were dropped.
+fn hold_back_settings(old: &Value, new: &mut Value, base_config: &Config) -> Vec<&'static str> {
+    let mut held_back = Vec::new();
+    if hold_back_images(old, new) {
+        held_back.push("images");
+    }
+
+    for key in ["clients", "registries"] {
+        if old[key] != new[key] && !new[key].is_null() {
+            held_back.push(key);
+        }
+        new[key] = old[key].clone();
+    }
+
+    if hold_back_start(base_config, new) {
+        held_back.push("start");
+    }
+    held_back
+}
+
+/// Removes the entries of `images` whose program the base does not run, for whatever image. Returns
+/// whether there were any.
+fn hold_back_images(old: &Value, new: &mut Value) -> bool {
+    let Some(images) = new.get_mut("images").and_then(Value::as_object_mut) else { return false };
+    let known_programs: Vec<&Value> = match old["images"].as_object() {
+        Some(old_images) => old_images.values().collect(),
+        None => Vec::new(),
+    };
+
+    let count = images.len();
+    images.retain(|_, program| known_programs.contains(&&*program));
+    images.len() < count
+}
+
+/// Gives each system the base's `start` list, if the change would let more workloads start. Returns
+/// whether that happened.
+fn hold_back_start(base_config: &Config, new: &mut Value) -> bool {
+    let Some(systems) = new.get_mut("systems").and_then(Value::as_object_mut) else {
         return false;
     };
+
+    let mut starts_more = false;
     for (name, system) in systems {
-        let Some(system) = system.as_object_mut().filter(|system| system.contains_key("manifests"))
-        else {
+        let Some(system) = system.as_object_mut() else { continue };
+        if !system.contains_key("manifests") {
             continue;
-        };
-        let allowed: &[String] = match base.systems.start.get(name) {
-            Some(allowed) => allowed,
-            None if base.systems.start.is_empty() || base.systems.sources.contains_key(name) => {
-                continue;
-            }
-            // A new or renamed system must not get around the key.
-            None => &[],
-        };
+        }
+        let Some(allowed) = allowed_to_start(base_config, name) else { continue };
+
         if !system.get("start").is_some_and(|start| names_only(start, allowed)) {
             system.insert("start".into(), json!(allowed));
             starts_more = true;
@@ -123,6 +134,18 @@ fn hold_back_start(base: &Config, changed: &mut Value) -> bool {
     starts_more
 }
 
+/// Returns the workloads that the base lets a system start, or `None` if it sets no limit.
+fn allowed_to_start<'c>(base_config: &'c Config, system: &str) -> Option<&'c [String]> {
+    let systems = &base_config.systems;
+    match systems.start.get(system) {
+        Some(allowed) => Some(allowed.as_slice()),
+        None if systems.start.is_empty() || systems.sources.contains_key(system) => None,
+        // A new or renamed system must not get around the key.
+        None => Some(&[]),
+    }
+}
+
+/// Whether the value of `start` has only allowed names.
 fn names_only(start: &Value, allowed: &[String]) -> bool {
     match start {
         Value::Array(names) => names.iter().all(|name| names_only(name, allowed)),
@@ -131,8 +154,27 @@ fn names_only(start: &Value, allowed: &[String]) -> bool {
     }
 }
 
-/// Gives shell steps the base's version of every file that they might run. A file that a set
-/// requires stays, and then no shell step runs.
+/// Resolves each path under `images` against the base's config file. A bare program name stays.
+fn use_programs_of_base(config: &mut Value, base_config_file: &Path) {
+    let Some(images) = config.get_mut("images").and_then(Value::as_object_mut) else { return };
+    for program in images.values_mut() {
+        if let Some(path) = program.as_str().filter(|path| path.contains('/')) {
+            *program = json!(base_config_file.with_file_name(path));
+        }
+    }
+}
+
+/// Replaces a config file with this content, without the keys that have no value.
+fn write_config(mut config: Value, file: &Path) -> io::Result<()> {
+    if let Some(keys) = config.as_object_mut() {
+        keys.retain(|_, value| !value.is_null());
+    }
+    remove_if_exists(file)?;
+    fs::write(file, config.to_string())
+}
+
+/// Gives shell steps the base's version of every changed file that they might run. A file that a
+/// set requires keeps its change, and then no shell step runs.
 pub(super) fn hold_back_programs(
     [base, change]: &mut [Version; 2],
     changed: &[PathBuf],
@@ -142,25 +184,27 @@ pub(super) fn hold_back_programs(
     if !change.trust.has_scripts() {
         return Ok(());
     }
+
+    // The files that scenarios can read and that are replaced with the base's version.
     let mut outdated = Vec::new();
     for path in changed {
-        let (old, new) = (base.top.join(path), change.top.join(path));
+        let old = base.top.join(path);
+        let new = change.top.join(path);
         let is_script = has_shebang(&new);
         let is_task_file =
             has_recipes(path) && sets.iter().any(|set| set.has_guarantees() && set.may_read(path));
+
+        // The change edits only recipes that no step runs.
         if is_task_file && old.is_file() && sets.iter().all(|set| set.is_same_for_steps(path)) {
-            take_from_base(&old, &new)
-                .with_context(|| format!("{} cannot be taken from the base", path.display()))?;
+            take_from_base(&old, &new, path)?;
             continue;
         }
 
-        let has_commands = is_script || is_task_file;
-        let is_data =
-            path.extension().is_some_and(|extension| DATA.iter().any(|data| extension == *data))
-                && !has_commands;
+        let is_data = has_data_extension(path) && !is_script && !is_task_file;
         if is_data && !base.trust.is_named(path) {
             continue;
         }
+
         let is_required = is_data || sets.iter().any(|set| set.requires(path));
         if is_required || old.is_dir() || new.is_dir() {
             change.trust.note_altered_program(path);
@@ -168,47 +212,64 @@ pub(super) fn hold_back_programs(
         }
 
         if sets.iter().any(|set| set.may_read(path)) {
-            outdated.push(path);
+            outdated.push(path.as_path());
         } else if is_script {
-            changes
-                .remarks
-                .push(format!("shell steps do not get the change to {}; {REMEDY}", path.display()));
+            let remark =
+                format!("shell steps do not get the change to {}; {REMEDY}", path.display());
+            changes.remarks.push(remark);
         }
-        take_from_base(&old, &new)
-            .with_context(|| format!("{} cannot be taken from the base", path.display()))?;
+        take_from_base(&old, &new, path)?;
     }
 
-    let Some(first) = outdated.first() else { return Ok(()) };
+    report_outdated_files(&outdated, sets, changes);
+    Ok(())
+}
+
+fn has_data_extension(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| DATA_EXTENSIONS.iter().any(|data| extension == *data))
+}
+
+/// Reports that the scenarios run with the base's version of these files, and gives their verdicts
+/// another cache key.
+fn report_outdated_files(outdated: &[&Path], sets: &mut [Set], changes: &mut Changes) {
+    let [first, others @ ..] = outdated else { return };
+
     // The verdict is not that of the merged files, so the next change must not find it in the
     // cache.
-    for state in
-        sets.iter_mut().flat_map(|set| &mut set.states[1]).filter(|state| state.has_guarantees)
-    {
-        state.places.push_str(" held back");
+    for state in sets.iter_mut().flat_map(|set| &mut set.states[CHANGE]) {
+        if state.has_guarantees {
+            state.places.push_str(" held back");
+        }
     }
-    let others = if outdated.len() > 1 {
-        format!(" and {} more", outdated.len() - 1)
-    } else {
-        String::new()
-    };
+
+    let others =
+        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     changes.leave_out(format!(
         "the scenarios ran with the base's version of {}{others}; {REMEDY}",
         first.display()
     ));
-    Ok(())
 }
 
-fn take_from_base(old: &Path, new: &Path) -> io::Result<()> {
-    remove(new)?;
-    if old.is_file() {
-        fs::create_dir_all(new.with_file_name(""))?;
-        fs::copy(old, new)?;
+/// Replaces the `new` file with the `old` one. `path` is the name of both in the repository.
+fn take_from_base(old: &Path, new: &Path, path: &Path) -> anyhow::Result<()> {
+    replace_file(old, new)
+        .with_context(|| format!("{} cannot be taken from the base", path.display()))
+}
+
+/// Copies `source` over `target`, or removes `target` if `source` is not a file.
+fn replace_file(source: &Path, target: &Path) -> io::Result<()> {
+    remove_if_exists(target)?;
+    if source.is_file() {
+        fs::create_dir_all(target.with_file_name(""))?;
+        fs::copy(source, target)?;
     }
     Ok(())
 }
 
 /// Removes a file or a link, if there is one.
-fn remove(file: &Path) -> io::Result<()> {
-    fs::remove_file(file)
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+fn remove_if_exists(file: &Path) -> io::Result<()> {
+    match fs::remove_file(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }

@@ -1,5 +1,7 @@
-//! The one use under which both versions of a Redis are judged: the stated one of the base, else
-//! the stricter one.
+//! Decides whether each Redis is judged as a cache, a queue or a store.
+//!
+//! The config file states that under `uses`. Both versions are judged under the same use, so that a
+//! change cannot excuse its own data loss: the one that the base states, or else the stricter one.
 
 use super::set::Set;
 use crate::{
@@ -8,70 +10,90 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
+/// The uses under which the Redis workloads of one set are judged.
 #[derive(Default)]
 pub(super) struct Uses {
-    /// What `verify` is to take for `uses`; `None` if both config files say that.
+    /// The value of `uses` to pass to `verify`. `None` if both config files have that value
+    /// already.
     pub(super) stated: Option<BTreeMap<String, Use>>,
     /// The workloads of the base that may lose their data.
     pub(super) caches: Vec<ObjectKey>,
+    /// Whether every Redis of both versions is judged as a cache.
     pub(super) are_all_caches: bool,
-    /// One sentence for each Redis that the change states another use for.
+    /// One sentence for each Redis for which the change states another use.
     pub(super) restated: Vec<String>,
 }
 
 impl Uses {
     pub(super) fn of(set: &Set, configs: &[Config; 2]) -> Self {
-        let none = ManifestSet::default();
-        Self::of_versions(
-            set.states.each_ref().map(|state| state.as_ref().map_or(&none, |state| &state.needed)),
-            configs,
-            &set.caches_with_other_storage(),
-        )
+        let empty = ManifestSet::default();
+        let needed =
+            set.states.each_ref().map(|state| state.as_ref().map_or(&empty, |state| &state.needed));
+        Self::of_versions(needed, configs, &set.caches_with_other_storage())
     }
 
     fn of_versions(
-        sets: [&ManifestSet; 2],
-        [old, new]: &[Config; 2],
+        [old_set, new_set]: [&ManifestSet; 2],
+        [old_config, new_config]: &[Config; 2],
         evident_caches: &[ObjectKey],
     ) -> Self {
-        let [before, after] = sets.map(|set| {
-            Roles::of(set)
-                .redis
-                .into_iter()
-                .map(|redis| redis.server.id.workload)
-                .collect::<Vec<_>>()
-        });
-        let (mut uses, mut config) = (Self::default(), old.clone());
-        for (index, key) in after.iter().enumerate() {
-            let was = sets[0].counterpart(sets[1], index).map(|index| &before[index]);
-            let (of_base, of_change) = (old.stated_use(was.unwrap_or(key)), new.stated_use(key));
-            // Without a stated use, every loss counts, but for that of an evident cache.
-            let judged = if was.is_none() {
-                of_change
-            } else {
-                of_base.or(of_change.filter(|kind| *kind != Use::Cache))
+        let old_keys = redis_workloads(old_set);
+        let new_keys = redis_workloads(new_set);
+        let mut uses = Self::default();
+        let mut config = old_config.clone();
+
+        for (index, key) in new_keys.iter().enumerate() {
+            let old_key = old_set.counterpart(new_set, index).map(|index| &old_keys[index]);
+            let of_change = new_config.stated_use(key);
+            // Without a stated use every loss counts, except that of an evident cache.
+            let fallback = evident_caches.contains(key).then_some(Use::Cache);
+            let Some(old_key) = old_key else {
+                config.restate_use(key, of_change.or(fallback));
+                continue;
             };
-            let judged = judged.or(evident_caches.contains(key).then_some(Use::Cache));
-            was.into_iter().chain([key]).for_each(|key| config.restate_use(key, judged));
-            uses.caches.extend(was.filter(|_| judged == Some(Use::Cache)).cloned());
-            if was.is_some() && of_base != of_change {
-                let [from, to] = [of_base, of_change]
-                    .map(|kind| kind.map_or("unstated".into(), |kind| kind.to_string()));
-                let judged = judged
-                    .map_or("a Redis that must keep its data".into(), |kind| format!("a {kind}"));
-                uses.restated.push(format!(
-                    "the use of {key} changes from {from} to {to}; this change is judged for \
-                     {judged}"
-                ));
+
+            // The change may state a first use, but not that of a cache, which is less strict.
+            let of_base = old_config.stated_use(old_key);
+            let stricter = of_change.filter(|kind| *kind != Use::Cache);
+            let judged = of_base.or(stricter).or(fallback);
+            config.restate_use(old_key, judged);
+            config.restate_use(key, judged);
+
+            if judged == Some(Use::Cache) {
+                uses.caches.push(old_key.clone());
+            }
+            if of_base != of_change {
+                uses.restated.push(describe_new_use(key, of_base, of_change, judged));
             }
         }
-        uses.are_all_caches = !after.is_empty()
-            && before.iter().chain(&after).all(|key| config.stated_use(key) == Some(Use::Cache));
-        Self {
-            stated: Some(config.uses).filter(|stated| *stated != old.uses || *stated != new.uses),
-            ..uses
+
+        let is_cache = |key: &ObjectKey| config.stated_use(key) == Some(Use::Cache);
+        uses.are_all_caches =
+            !new_keys.is_empty() && old_keys.iter().chain(&new_keys).all(is_cache);
+        if config.uses != old_config.uses || config.uses != new_config.uses {
+            uses.stated = Some(config.uses);
         }
+        uses
     }
+}
+
+fn redis_workloads(set: &ManifestSet) -> Vec<ObjectKey> {
+    Roles::of(set).redis.into_iter().map(|redis| redis.server.id.workload).collect()
+}
+
+fn describe_new_use(
+    key: &ObjectKey,
+    of_base: Option<Use>,
+    of_change: Option<Use>,
+    judged: Option<Use>,
+) -> String {
+    let [from, to] =
+        [of_base, of_change].map(|kind| kind.map_or("unstated".into(), |kind| kind.to_string()));
+    let judged = match judged {
+        Some(kind) => format!("a {kind}"),
+        None => "a Redis that must keep its data".to_owned(),
+    };
+    format!("the use of {key} changes from {from} to {to}; this change is judged for {judged}")
 }
 
 #[cfg(test)]

@@ -1,7 +1,10 @@
-//! Moves a new finding from a template that the change does not touch to the Helm value that it
-//! edits.
+//! Points a new finding at the Helm value that the change edits, instead of at the unchanged
+//! template that uses the value.
 
-use super::{set::Set, version::Version};
+use super::{
+    set::Set,
+    version::{CHANGE, Version},
+};
 use crate::{
     manifest::{Object, Place, is_manifest_name, normal, only_document, pointer, relative},
     verdicts::change::Changes,
@@ -12,115 +15,122 @@ use std::{
     sync::Arc,
 };
 
+/// A scalar in a values file that the change adds or edits.
 struct EditedValue {
-    /// `persistence.path`.
+    /// The dotted path of the value, such as `persistence.path`.
     key: String,
     place: Place,
 }
 
+impl EditedValue {
+    /// Whether a line of a template refers to this value as `.Values.KEY`.
+    fn is_used_in(&self, line: &str) -> bool {
+        let mut words = line.split([' ', '$', '(', ')', '{', '}', '|']);
+        words.any(|word| word.strip_prefix(".Values.") == Some(self.key.as_str()))
+    }
+}
+
+/// Moves each new finding of the set that is in an unchanged template to the edited value that its
+/// line uses, or else to the only edit of the change.
 pub(super) fn point_at_edits(
     set: &Set,
     versions: &[Version; 2],
     changed: &[PathBuf],
     changes: &mut Changes,
 ) {
-    let Some(state) =
-        set.states[1].as_ref().filter(|state| state.needed.objects.iter().any(Object::is_of_chart))
-    else {
+    let Some(state) = &set.states[CHANGE] else { return };
+    if !state.needed.objects.iter().any(Object::is_of_chart) {
         return;
-    };
+    }
+
     let files: Vec<&PathBuf> = changed.iter().filter(|file| set.sources.contains(*file)).collect();
     let values: Vec<EditedValue> =
         files.iter().filter_map(|file| edited_values(versions, file)).flatten().collect();
-    let sole = values.first().filter(|_| files.len() == 1 && values.len() == 1);
+    let only_edit = if files.len() == 1 && values.len() == 1 { values.first() } else { None };
+
     for index in 0..changes.findings.len() {
-        if changes.is_old(index)
-            || ![&state.name, &set.name].contains(&&changes.findings[index].system)
-        {
+        let reported = &changes.findings[index];
+        let is_of_set = reported.system == state.name || reported.system == set.name;
+        if changes.is_old(index) || !is_of_set {
             continue;
         }
-        let Some(template) = changes.findings[index].finding.place.clone() else { continue };
-        let Some(line) = unchanged_template_line(&versions[1], &template, changed) else {
+        let Some(template) = reported.finding.place.clone() else { continue };
+        let Some(line) = unchanged_template_line(&versions[CHANGE], &template, changed) else {
             continue;
         };
-        let named = values.iter().find(|value| {
-            line.split([' ', '$', '(', ')', '{', '}', '|']).any(|word| value.is_named_by(word))
-        });
-        if let Some(value) = named.or(sole) {
+
+        let used = values.iter().find(|value| value.is_used_in(&line));
+        if let Some(value) = used.or(only_edit) {
             move_finding(changes, index, &template, value);
         }
     }
 }
 
-impl EditedValue {
-    fn is_named_by(&self, word: &str) -> bool {
-        word.strip_prefix(".Values.") == Some(self.key.as_str())
-    }
-}
-
-/// `None` if the file holds no values.
-fn edited_values(versions: &[Version; 2], file: &Path) -> Option<Vec<EditedValue>> {
+/// Returns the values that the change edits in a file, or `None` if it is not a values file in both
+/// versions.
+fn edited_values([base, change]: &[Version; 2], file: &Path) -> Option<Vec<EditedValue>> {
     if !is_manifest_name(file) || is_template(file) {
         return None;
     }
-    let name = Arc::new(normal(&relative(&versions[1].folder, &versions[1].top.join(file))));
-    let read =
-        |version: &Version| only_document(&fs::read_to_string(version.top.join(file)).ok()?, &name);
-    let old = read(&versions[0])?;
-    let new = read(&versions[1]).filter(|values| values.at("/apiVersion").is_none())?;
-    let is_edited = |at: &str| {
-        new.at(at).is_some_and(|value| {
-            !value.is_object() && !value.is_array() && old.at(at) != Some(value)
-        })
-    };
-    let edited = new.places.iter().filter(|(at, _)| is_edited(at));
-    Some(
-        edited
-            .map(|(at, place)| EditedValue {
-                key: pointer::dotted(&new.json, at),
-                place: place.clone(),
-            })
-            .collect(),
-    )
+
+    let reported_path = Arc::new(normal(&relative(&change.folder, &change.top.join(file))));
+    let old = only_document(&fs::read_to_string(base.top.join(file)).ok()?, &reported_path)?;
+    let new = only_document(&fs::read_to_string(change.top.join(file)).ok()?, &reported_path)?;
+    if new.at("/apiVersion").is_some() {
+        return None;
+    }
+
+    let mut edited = Vec::new();
+    for (field, place) in &new.places {
+        let Some(value) = new.at(field) else { continue };
+        let is_scalar = !value.is_object() && !value.is_array();
+        if is_scalar && old.at(field) != Some(value) {
+            edited
+                .push(EditedValue { key: pointer::dotted(&new.json, field), place: place.clone() });
+        }
+    }
+    Some(edited)
 }
 
 fn is_template(file: &Path) -> bool {
     file.iter().any(|part| part == "templates")
 }
 
+/// Returns the text of the line at this place, if it is in a template that the change leaves alone.
 fn unchanged_template_line(
     version: &Version,
     place: &Place,
     changed: &[PathBuf],
 ) -> Option<String> {
-    let file = version
-        .in_repository(&place.file)
-        .filter(|file| is_template(file) && !changed.contains(file))?;
+    let file = version.in_repository(&place.file)?;
+    if !is_template(&file) || changed.contains(&file) {
+        return None;
+    }
+
     let text = fs::read_to_string(version.top.join(file)).ok()?;
-    Some(text.lines().nth(usize::try_from(place.line.checked_sub(1)?).ok()?)?.to_owned())
+    let line_index = usize::try_from(place.line.checked_sub(1)?).ok()?;
+    text.lines().nth(line_index).map(str::to_owned)
 }
 
-fn move_finding(
-    changes: &mut Changes,
-    index: usize,
-    template: &Place,
-    EditedValue { key, place }: &EditedValue,
-) {
+/// Moves the finding with this index, and the regressions that cite it, from the template to the
+/// value.
+fn move_finding(changes: &mut Changes, index: usize, template: &Place, value: &EditedValue) {
+    let EditedValue { key, place } = value;
     let reported = &mut changes.findings[index];
-    reported
-        .finding
-        .evidence
-        .insert(0, format!("the change edits the value `{key}`; the template is {template}"));
+    let evidence = format!("the change edits the value `{key}`; the template is {template}");
+    reported.finding.evidence.insert(0, evidence);
     reported.finding.place = Some(place.clone());
     // Only a run knows which values are secret, so the line is not quoted.
     reported.finding.excerpt = None;
     reported.excerpt = None;
-    for change in changes.changes.iter_mut().filter(|change| {
-        change.findings.contains(&index) && change.place.as_ref() == Some(template)
-    }) {
+
+    for change in &mut changes.changes {
+        if !change.findings.contains(&index) || change.place.as_ref() != Some(template) {
+            continue;
+        }
         change.place = Some(place.clone());
-        for why in &mut change.why {
-            *why = why.replace(&template.to_string(), &place.to_string());
+        for reason in &mut change.why {
+            *reason = reason.replace(&template.to_string(), &place.to_string());
         }
     }
 }

@@ -1,4 +1,7 @@
-//! A version of the files in a folder of its own.
+//! Writes one version of the repository, the base or the change, into a temporary folder.
+//!
+//! Values that exist once for each version are kept in arrays of two, indexed by [`BASE`] and
+//! [`CHANGE`].
 
 use super::request::Request;
 use crate::{
@@ -16,57 +19,68 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// All files of a version.
+/// The index of the version before the change.
+pub(super) const BASE: usize = 0;
+/// The index of the version after the change.
+pub(super) const CHANGE: usize = 1;
+
+/// A temporary copy of all files of the repository in one version.
 pub(super) struct Version {
-    /// Where they begin.
+    /// The top folder of this copy.
     pub(super) top: PathBuf,
+    /// The top folder of the base's copy.
     pub(super) top_of_base: PathBuf,
-    /// The base of reported paths: what the user's current folder is there, or the beginning.
+    /// The folder that reported paths are relative to: the user's current folder within this copy,
+    /// or the top.
     pub(super) folder: PathBuf,
     /// The same folder in the other version.
     pub(super) other: PathBuf,
-    /// What it may reach when it is rendered and run.
+    /// Limits what this version may reach when it is rendered and run.
     pub(super) trust: Trust,
-    /// What comes with the program, where the folder is no checkout of it.
+    /// The folder for the built-in files, used unless the repository is a checkout of this program.
     pub(super) program: PathBuf,
-    /// What is not there.
+    /// The submodules and links that were left out of this copy.
     pub(super) left_out: Vec<LeftOut>,
     /// The declared releases to render, at any depth.
     pub(super) selected: Vec<String>,
-    /// The subjects of what cannot run.
+    /// The subjects of the releases and resources that cannot run, such as `HelmRelease jobs`.
     pub(super) untested: BTreeSet<String>,
-    /// 0 before the change, 1 after it.
+    /// [`BASE`] or [`CHANGE`].
     pub(super) side: usize,
 }
 
 impl Version {
+    /// Writes the files of the commit or tree `id` into a new folder in `scratch`.
     pub(super) fn write(
         repository: &Repository,
         id: &str,
         side: usize,
         scratch: &Path,
-        below: &Path,
+        subfolder: &Path,
         trust: &Trust,
     ) -> Result<Self, VersionError> {
-        // Compose names a project after its folder, without these signs. So both copies give the
-        // name that the repository gives.
-        let name = compose::project_name(
-            &repository.top.file_name().unwrap_or_default().to_string_lossy(),
-        );
-        let tops = ["~", "+"].map(|sign| scratch.join(format!("{name}{sign}")));
-        let [top, other, top_of_base] = [side, 1 - side, 0].map(|side| tops[side].clone());
+        // Compose names a project after its folder, but drops `~` and `+`. So both copies get the
+        // same project name as the repository.
+        let repository_name = repository.top.file_name().unwrap_or_default().to_string_lossy();
+        let project = compose::project_name(&repository_name);
+        let tops = ["~", "+"].map(|suffix| scratch.join(format!("{project}{suffix}")));
+        let other_side = if side == BASE { CHANGE } else { BASE };
+
+        let top = tops[side].clone();
         let left_out = repository.write(id, &top)?;
-        let folder: PathBuf = top.join(below).components().collect();
-        // In this version it may not be there yet, or no longer.
+
+        // The user's folder may not exist in this version.
+        let folder: PathBuf = top.join(subfolder).components().collect();
         std::fs::create_dir_all(&folder)?;
-        // Releases name paths from the top, which this marks.
+        // The paths in releases start at the top of the repository, which `.git` marks.
         std::fs::create_dir_all(top.join(".git"))?;
+
         let trust = trust.rooted_at(&folder);
         Ok(Self {
             top,
-            top_of_base,
+            top_of_base: tops[BASE].clone(),
             folder,
-            other: other.join(below),
+            other: tops[other_side].join(subfolder),
             trust,
             program: scratch.join("program"),
             left_out,
@@ -76,38 +90,41 @@ impl Version {
         })
     }
 
-    /// What the user asked for, with the files of this version.
-    pub(super) fn what(&self, asked: &Request<'_>) -> Selection {
-        let mut what = asked.what.within(&self.folder, &self.other, asked.here);
-        what.charts.rendered.clone_from(&self.selected);
-        Selection { trust: self.trust.clone(), ..what }
+    /// Returns the user's selection, with the files, releases and trust of this version.
+    pub(super) fn what(&self, request: &Request<'_>) -> Selection {
+        let mut selection = request.what.within(&self.folder, &self.other, request.here);
+        selection.charts.rendered.clone_from(&self.selected);
+        Selection { trust: self.trust.clone(), ..selection }
     }
 
-    /// The file or folder with the features of a system, from this version's folder.
+    /// Returns the file or folder with the features of a system, as seen from this version's
+    /// folder.
     pub(super) fn features_of(&self, system: &str, config: &Config) -> Result<PathBuf, Problem> {
         match config.systems.own.get(system) {
-            Some(own) => Ok(own.features.clone()),
+            Some(paths) => Ok(paths.features.clone()),
             None => Ok(home(&self.program, self.root())?.join("features").join(system)),
         }
     }
 
-    /// A path from this version's folder, as it is from the top of the repository; `None` if it is
-    /// outside.
+    /// Converts a path that is relative to this version's folder into one that is relative to the
+    /// top of the repository. Returns `None` if it is outside the repository.
     pub(super) fn in_repository(&self, path: &Path) -> Option<PathBuf> {
-        Some(normal(&self.folder.join(path)).strip_prefix(&self.top).ok()?.to_owned())
+        let absolute = normal(&self.folder.join(path));
+        Some(absolute.strip_prefix(&self.top).ok()?.to_owned())
     }
 
-    /// A path without the folders of this run, whose names differ from run to run.
+    /// Strips the temporary folders, whose names differ from run to run, off a path.
     pub(super) fn portable<'p>(&self, path: &'p Path) -> &'p Path {
         path.strip_prefix(&self.program).or_else(|_| path.strip_prefix(&self.top)).unwrap_or(path)
     }
 
-    /// Where the paths of its manifests and its config file begin.
+    /// Returns the folder that the paths of the manifests and the config file are relative to.
     pub(super) fn root(&self) -> &Root {
         self.trust.root()
     }
 
-    /// A path as an argument of `verify`. A folder may have the name of a system.
+    /// Formats a path as an argument of `verify`. A bare folder name gets `./`, because a system
+    /// may have the same name.
     pub(super) fn as_path(&self, name: &str) -> String {
         if self.folder.join(name).exists() && !name.contains('/') {
             format!("./{name}")
@@ -116,16 +133,17 @@ impl Version {
         }
     }
 
-    /// The same problem with the text of [`Self::describe`].
+    /// Returns the same problem with the text of [`Self::describe`].
     pub(super) fn reworded(&self, problem: &Problem) -> Problem {
         Problem { exit: problem.exit, error: anyhow::anyhow!(self.describe(problem)) }
     }
 
-    /// An error as a reader knows the files.
+    /// Returns the message of an error without the temporary folders in its paths.
     pub(super) fn describe(&self, problem: &Problem) -> String {
-        let text = format!("{:#}", problem.error);
-        [&self.folder, &self.top]
-            .iter()
-            .fold(text, |text, folder| text.replace(&format!("{}/", folder.display()), ""))
+        let mut text = format!("{:#}", problem.error);
+        for folder in [&self.folder, &self.top] {
+            text = text.replace(&format!("{}/", folder.display()), "");
+        }
+        text
     }
 }

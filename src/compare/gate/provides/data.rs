@@ -1,183 +1,230 @@
-//! Data that the change leaves behind, or that a deployment tool deletes even if the objects stay
-//! equal.
+//! Finds the data that a change leaves behind, or that a deployment tool deletes even if the
+//! objects stay equal.
 
 use super::view::Pair;
 use crate::{
-    compare::gate::{loss::Loss, set::Set, state::claims},
-    manifest::{Object, ObjectKey, Owner, Place, Removal, compose::in_compose_words, roles::Redis},
+    compare::gate::{loss::Loss, set::Set, state::claims, stock::Stock, version::BASE},
+    manifest::{ObjectKey, Place, Removal, compose::in_compose_words, roles::Redis},
     verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 const MIGRATE: &str = "Migrate the data first, and then accept this finding.";
 
+/// Returns the losses of data of each Redis of the base.
 pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
-    let mut all = Vec::new();
+    let mut losses = Vec::new();
     for old in &pair.old.roles.redis {
+        let key = &old.server.id.workload;
         let new =
             pair.redis().find(|(known, _)| known.server.id == old.server.id).map(|(_, new)| new);
-        let (key, id) = (&old.server.id.workload, &new.unwrap_or(old).server.id);
-        let (kept, left): (Vec<String>, Vec<String>) = claims(pair.old.index.all, key)
-            .into_iter()
-            .partition(|claim| pair.new.state.claims.contains(claim));
-        for claim in left.iter().filter(|_| !pair.caches.contains(key)) {
-            let text = match deletion_of(pair, old, claim) {
-                Some(deletion) => format!("Redis no longer mounts the {claim}, and {deletion}."),
-                None => format!("Redis no longer mounts the {claim}: what is on it stays behind."),
-            };
-            let text = if pair.old.is_of_compose(old) { in_compose_words(&text) } else { text };
-            all.push(Loss::new(
-                VOLUME_REPLACED,
-                Severity::Untested,
-                &id.workload,
-                id.place.clone(),
-                text,
-                MIGRATE,
-            ));
+        let (kept_claims, dropped_claims): (Vec<String>, Vec<String>) =
+            claims(pair.old.index.all, key)
+                .into_iter()
+                .partition(|claim| pair.new.state.claims.contains(claim));
+
+        if !pair.caches.contains(key) {
+            for claim in &dropped_claims {
+                let text = describe_dropped_claim(pair, old, claim);
+                losses.push(needs_migration(new.unwrap_or(old), text));
+            }
         }
-        all.extend(new.into_iter().flat_map(|new| by_tools(pair, old, new, &kept)));
+        if let Some(new) = new {
+            losses.extend(losses_by_tools(pair, old, new, &kept_claims));
+        }
     }
-    all
+    losses
 }
 
-/// For each Redis workload that loses a claim, why the change deletes its data; `None` if the tool
-/// keeps it.
+fn describe_dropped_claim(pair: &Pair<'_>, redis: &Redis, claim: &str) -> String {
+    let text = match deletion_of(pair, redis, claim) {
+        Some(deletion) => format!("Redis no longer mounts the {claim}, and {deletion}."),
+        None => format!("Redis no longer mounts the {claim}: what is on it stays behind."),
+    };
+    if pair.old.is_of_compose(redis) { in_compose_words(&text) } else { text }
+}
+
+/// Returns a loss at this Redis that asks the user to migrate the data.
+fn needs_migration(redis: &Redis, text: String) -> Loss {
+    let id = &redis.server.id;
+    Loss::new(VOLUME_REPLACED, Severity::Untested, &id.workload, id.place.clone(), text, MIGRATE)
+}
+
+/// Returns for each Redis workload that loses a claim why the change deletes its data. The reason
+/// is `None` if the deployment tool keeps the claim.
 pub(super) fn deletions(pair: &Pair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
-    let mut all = BTreeMap::new();
+    let mut deletions = BTreeMap::new();
     for redis in pair.old.roles.redis.iter().filter(|redis| !pair.old.is_of_compose(redis)) {
         let key = &redis.server.id.workload;
-        let deletion = redis.claim_deletion(pair.old.index.all, |holder| removal(pair, holder));
+        let deletion = redis.claim_deletion(pair.old.index.all, |holder| removal_of(pair, holder));
         if deletion.is_some() {
-            all.insert(key.clone(), deletion);
-        } else if claims(pair.old.index.all, key)
-            .iter()
-            .any(|claim| !pair.new.state.claims.contains(claim))
-        {
-            all.entry(key.clone()).or_default();
+            deletions.insert(key.clone(), deletion);
+            continue;
+        }
+
+        let old_claims = claims(pair.old.index.all, key);
+        if old_claims.iter().any(|claim| !pair.new.state.claims.contains(claim)) {
+            deletions.entry(key.clone()).or_default();
         }
     }
-    all
+    deletions
 }
 
-/// Hands them to the run of the upgrade, with the manifests that it starts from.
+/// Records the deletions in the objects that the upgrade starts from, so that its run sees them.
 pub(super) fn record_deletions(set: &mut Set, mut deletions: BTreeMap<ObjectKey, Option<String>>) {
-    for object in set.states[0].iter_mut().flat_map(|state| &mut state.running.objects) {
+    let Some(state) = &mut set.states[BASE] else { return };
+    for object in &mut state.running.objects {
         if let Some(deletion) = deletions.remove(&object.key()) {
             object.record_claim_deletion(deletion);
         }
     }
 }
 
-/// Why the change deletes a claim that this Redis mounts in the base, or its data.
+/// Returns why the change deletes a claim that this Redis mounts in the base, or its data.
 fn deletion_of(pair: &Pair<'_>, redis: &Redis, claim: &str) -> Option<String> {
     if pair.old.is_of_compose(redis) {
         return None;
     }
 
     let (_, name) = claim.rsplit_once('/')?;
-    let key = ObjectKey {
-        kind: "PersistentVolumeClaim".into(),
-        name: name.into(),
-        ..redis.server.id.workload.clone()
-    };
-    match removal(pair, &key) {
+    let key = claim_key(&redis.server.id.workload.namespace, name);
+    match removal_of(pair, &key) {
         Some(removal) => Some(removal.of(&key)),
-        None => redis.claim_deletion(pair.old.index.all, |holder| removal(pair, holder)),
+        None => redis.claim_deletion(pair.old.index.all, |holder| removal_of(pair, holder)),
     }
 }
 
-fn removal(pair: &Pair<'_>, key: &ObjectKey) -> Option<Removal> {
-    pair.old.stock.removal(&pair.new.stock, pair.old.stock.find(key)?, pair.new.stock.find(key))
-}
-
-/// `kept` are the claims that it mounts in both versions.
-fn by_tools(pair: &Pair<'_>, old: &Redis, new: &Redis, kept: &[String]) -> Vec<Loss> {
-    let (before, after, key, id) =
-        (&pair.old.stock, &pair.new.stock, &old.server.id.workload, &new.server.id);
-    let named = |kind: &str, namespace: &str, name: &str| ObjectKey {
-        kind: kind.into(),
+fn claim_key(namespace: &str, name: &str) -> ObjectKey {
+    ObjectKey {
+        kind: "PersistentVolumeClaim".into(),
         namespace: namespace.into(),
         name: name.into(),
-    };
-    let prefix = format!("claim {}/", key.namespace);
-    let claims = kept.iter().filter_map(|claim| {
-        Some(named("PersistentVolumeClaim", &key.namespace, claim.strip_prefix(&prefix)?))
-    });
-    let namespace =
-        (key.namespace == id.workload.namespace).then(|| named("Namespace", "", &key.namespace));
-    let keys: Vec<ObjectKey> = claims.chain(namespace).chain([key.clone()]).collect();
-    let needs_data = !kept.is_empty() && !pair.caches.contains(key);
-    let mut all = Vec::new();
-    for (holder, was) in keys.iter().filter_map(|holder| Some((holder, before.find(holder)?))) {
-        let now = after.find(holder);
-        let deletes_claims =
-            was.str_at("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted") == Some("Delete");
-        // Even a cache does not start without its claim or its namespace.
-        let matters =
-            if holder == key { needs_data && deletes_claims } else { needs_data || now.is_none() };
-        let place = now.map_or(&id.place, |now| &now.place);
-        let removal = before.removal(after, was, now).filter(|_| matters);
-        all.extend(removal.map(|removal| of_removal(removal, holder, &id.workload, place.clone())));
     }
-    let [was, now] = [before, after].map(|stock| {
-        let objects: Vec<&Object> =
-            keys.iter().chain([&id.workload]).filter_map(|key| stock.find(key)).collect();
-        objects.into_iter().flat_map(|object| stock.releases_of(object)).collect::<Vec<&Owner>>()
-    });
-    all.extend(on_another_cluster(&was, &now).filter(|_| needs_data).map(|release| {
-        let text =
-            format!("{release} moves to another cluster, and the data of {key} stays behind.");
-        Loss::new(
-            VOLUME_REPLACED,
-            Severity::Untested,
-            &id.workload,
-            id.place.clone(),
-            text,
-            MIGRATE,
-        )
-    }));
-    all
 }
 
-fn of_removal(
-    Removal { why, unless, mark, .. }: Removal,
-    holder: &ObjectKey,
-    redis: &ObjectKey,
-    place: Place,
-) -> Loss {
+/// Returns why the change deletes an object of the base, or `None` if it stays.
+fn removal_of(pair: &Pair<'_>, key: &ObjectKey) -> Option<Removal> {
+    let old = pair.old.stock.find(key)?;
+    pair.old.stock.removal(&pair.new.stock, old, pair.new.stock.find(key))
+}
+
+/// Returns the losses that a deployment tool causes for a Redis that both versions have.
+/// `kept_claims` are the claims that it mounts in both.
+fn losses_by_tools(pair: &Pair<'_>, old: &Redis, new: &Redis, kept_claims: &[String]) -> Vec<Loss> {
+    let before = &pair.old.stock;
+    let after = &pair.new.stock;
+    let old_key = &old.server.id.workload;
+    let new_key = &new.server.id.workload;
+    let holders = data_holders(old_key, new_key, kept_claims);
+    let needs_data = !kept_claims.is_empty() && !pair.caches.contains(old_key);
+
+    let mut losses = Vec::new();
+    for holder in &holders {
+        let Some(old_object) = before.find(holder) else { continue };
+        let new_object = after.find(holder);
+        let matters = if holder == old_key {
+            let policy =
+                old_object.str_at("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted");
+            needs_data && policy == Some("Delete")
+        } else {
+            // Even a cache does not start without its claim or its namespace.
+            needs_data || new_object.is_none()
+        };
+
+        if matters && let Some(removal) = before.removal(after, old_object, new_object) {
+            let place = new_object.map_or(&new.server.id.place, |object| &object.place);
+            losses.push(loss_of_removal(removal, holder, new_key, place.clone()));
+        }
+    }
+
+    if needs_data {
+        let keys: Vec<&ObjectKey> = holders.iter().chain([new_key]).collect();
+        let old_releases = releases_with_clusters(before, &keys);
+        let new_releases = releases_with_clusters(after, &keys);
+        if let Some(release) = moved_to_another_cluster(&old_releases, &new_releases) {
+            let text = format!(
+                "{release} moves to another cluster, and the data of {old_key} stays behind."
+            );
+            losses.push(needs_migration(new, text));
+        }
+    }
+    losses
+}
+
+/// Returns the objects whose deletion may take the data of a Redis with it: its claims, its
+/// namespace if it stays there, and its old workload.
+fn data_holders(
+    old_key: &ObjectKey,
+    new_key: &ObjectKey,
+    kept_claims: &[String],
+) -> Vec<ObjectKey> {
+    let namespace = &old_key.namespace;
+    let prefix = format!("claim {namespace}/");
+    let names = kept_claims.iter().filter_map(|claim| claim.strip_prefix(&prefix));
+    let mut holders: Vec<ObjectKey> = names.map(|name| claim_key(namespace, name)).collect();
+
+    if *namespace == new_key.namespace {
+        holders.push(ObjectKey {
+            kind: "Namespace".into(),
+            namespace: String::new(),
+            name: namespace.clone(),
+        });
+    }
+    holders.push(old_key.clone());
+    holders
+}
+
+fn loss_of_removal(removal: Removal, holder: &ObjectKey, redis: &ObjectKey, place: Place) -> Loss {
+    let Removal { why, unless, mark, .. } = removal;
     if let Some(versions) = unless {
         let text =
             format!("{holder} has the data of {redis}, and stays only with {versions}: {why}.");
-        return Loss::new(
-            VOLUME_REPLACED,
-            Severity::Warning,
-            redis,
-            place,
-            text,
-            "Check the version in your cluster.",
-        );
+        let fix = "Check the version in your cluster.";
+        return Loss::new(VOLUME_REPLACED, Severity::Warning, redis, place, text, fix);
     }
+
     let text = format!("The change would delete {holder}, which has the data of {redis}: {why}.");
-    let fix = mark.map_or_else(
-        || MIGRATE.to_owned(),
-        |mark| {
-            format!(
-                "Annotate it with `{mark}` in an earlier change. Or migrate the data, and accept \
-                 this finding."
-            )
-        },
-    );
+    let fix = match mark {
+        Some(mark) => format!(
+            "Annotate it with `{mark}` in an earlier change. Or migrate the data, and accept this \
+             finding."
+        ),
+        None => MIGRATE.to_owned(),
+    };
     Loss::new(VOLUME_REPLACED, Severity::Untested, redis, place, text, &fix)
 }
 
-/// The release that leaves its cluster while it, or one in its place, arrives on another.
-fn on_another_cluster(old: &[&Owner], new: &[&Owner]) -> Option<String> {
-    let [old, new] = [old, new]
-        .map(|all| all.iter().map(|one| (&one.cluster, one.to_string())).collect::<BTreeSet<_>>());
-    let [left, reached] =
-        [&old - &new, &new - &old].map(|all| all.into_iter().collect::<BTreeMap<_, _>>());
-    let arrives = reached.keys().any(|cluster| !left.contains_key(cluster));
-    left.into_iter()
-        .find(|(cluster, _)| arrives && !reached.contains_key(cluster))
-        .map(|(_, release)| release)
+/// A release, and the cluster that it deploys to.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ReleaseOnCluster {
+    cluster: String,
+    release: String,
+}
+
+/// Returns the releases that apply these objects, directly or through other releases.
+fn releases_with_clusters(applied: &Stock, keys: &[&ObjectKey]) -> BTreeSet<ReleaseOnCluster> {
+    keys.iter()
+        .filter_map(|key| applied.find(key))
+        .flat_map(|object| applied.releases_of(object))
+        .map(|owner| ReleaseOnCluster {
+            cluster: owner.cluster.clone(),
+            release: owner.to_string(),
+        })
+        .collect()
+}
+
+/// Returns a release that leaves its cluster while it, or one in its place, arrives on another.
+fn moved_to_another_cluster<'r>(
+    old: &'r BTreeSet<ReleaseOnCluster>,
+    new: &'r BTreeSet<ReleaseOnCluster>,
+) -> Option<&'r String> {
+    let leaving: BTreeMap<&String, &String> =
+        old.difference(new).map(|left| (&left.cluster, &left.release)).collect();
+    let reached: BTreeSet<&String> = new.difference(old).map(|arrived| &arrived.cluster).collect();
+    if reached.iter().all(|cluster| leaving.contains_key(cluster)) {
+        return None;
+    }
+
+    let (_, release) = leaving.into_iter().find(|(cluster, _)| !reached.contains(cluster))?;
+    Some(release)
 }

@@ -1,10 +1,10 @@
-//! Changes that do not take effect, or that keep Redis from coming back by itself.
+//! Finds changes that do not take effect, or that keep Redis from coming back by itself.
 
 use super::view::{Pair, View};
 use crate::{
-    compare::gate::loss::Loss,
+    compare::gate::{loss::Loss, state::State},
     manifest::{
-        Place, Releases, Workload,
+        Object, ObjectKey, Place, Releases, Workload,
         applications::{changed_configuration, is_reloaded},
         roles::{ContainerId, Redis},
     },
@@ -15,142 +15,175 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Returns warnings about pods that are not restarted, lost restart policies, and unset Flux
+/// variables.
 pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
     let changed = changed_configuration(&pair.old.state.needed, &pair.new.state.needed);
-    let idle =
-        pair.new.roles.servers().filter_map(|server| not_restarted(pair, &server.id, &changed));
-    idle.chain(pair.redis().filter_map(|(old, new)| restart_policy(pair, old, new)))
-        .chain(unset_variables(pair))
-        .collect()
+    let mut losses = Vec::new();
+    for server in pair.new.roles.servers() {
+        losses.extend(not_restarted(pair, &server.id, &changed));
+    }
+    for (old, new) in pair.redis() {
+        losses.extend(lost_restart_policy(pair, old, new));
+    }
+    losses.extend(newly_unset_variables(pair));
+    losses
 }
 
-/// A server whose running pods keep what they have.
+/// Returns a warning if the running pods of a server keep their old configuration after the change.
 fn not_restarted(pair: &Pair<'_>, id: &ContainerId, changed: &BTreeSet<String>) -> Option<Loss> {
     let key = &id.workload;
-    let (old, new) = (
-        pair.old.workload(key).filter(|old| old.lasts() && old.replicas() != Some(0))?,
-        pair.new.workload(key)?,
-    );
-    // A chart may change the template at each upgrade.
-    let applied =
-        pair.new.state.upgraded.as_ref().and_then(|set| set.get(key)).unwrap_or(new.object);
-    let warning = |place, text, fix: &str| {
-        Some(Loss::new(WORKLOAD_NOT_RESTARTED, Severity::Warning, key, place, text, fix))
-    };
-    if old.object.at(old.template) != applied.at(new.template) {
-        let at = Some("/spec/updateStrategy/type")
-            .filter(|at| applied.str_at(at) == Some("OnDelete"))?;
-        let text = format!(
-            "The change replaces no pod of {key}, because its update strategy is OnDelete."
-        );
-        return warning(
-            new.object.place_of(at),
-            text,
-            "Delete its pods one by one after the rollout.",
-        );
-    } else if is_reloaded(new.object, changed) {
+    let old = pair.old.workload(key)?;
+    if !old.lasts() || old.replicas() == Some(0) {
         return None;
     }
-    let (before, after) = (read_at_start(&pair.old, &old, id), read_at_start(&pair.new, &new, id));
+    let new = pair.new.workload(key)?;
+
+    // A chart may change the template at each upgrade.
+    let upgraded = pair.new.state.upgraded.as_ref().and_then(|set| set.get(key));
+    let applied = upgraded.unwrap_or(new.object);
+    if old.object.at(old.template) != applied.at(new.template) {
+        return blocked_by_update_strategy(key, applied, new.object);
+    }
+    if is_reloaded(new.object, changed) {
+        return None;
+    }
+
+    let before = read_at_start(&pair.old, old, id);
+    let after = read_at_start(&pair.new, new, id);
     // An object that only one version has in a file may have any entries.
     let has_same_sources = pair.old.state.missing == pair.new.state.missing;
-    let differs = |name: &&String| match (before.get(*name), after.get(*name)) {
-        (Some((old, _)), Some((new, _))) => old != new,
-        _ => has_same_sources,
-    };
-    let name = after.keys().chain(before.keys()).find(differs)?;
-    let place = after.get(name).map_or(&id.place, |(_, place)| place).clone();
-    let kept = if before.contains_key(name) {
+    let name = first_difference(&before, &after, has_same_sources)?;
+
+    let place = after.get(name).map_or(&id.place, |value| &value.place);
+    let effect = if before.contains_key(name) {
         format!("keeps the old {name}")
     } else {
         format!("lacks {name}")
     };
-    let (unit, fix) = if new.object.is_of_compose() {
-        ("container", "Run `docker compose restart` for it after the rollout.")
-    } else {
-        (
-            "pod",
-            "Put a checksum of the ConfigMap or Secret into the annotations of the pod template, \
-             or restart it after the rollout.",
-        )
-    };
-    warning(
-        place,
-        format!(
-            "The change restarts no {unit} of {}, so it {kept} until its next restart.",
-            new.object.subject()
-        ),
-        fix,
-    )
+    Some(stale_until_restart(key, new.object, &effect, place.clone()))
 }
 
-/// The known variables and files of a server and its init containers, without comments and the
-/// scripts of probes.
+/// Returns a warning if a changed pod template replaces no pod. `applied` is the `workload` as an
+/// upgrade applies it.
+fn blocked_by_update_strategy(
+    key: &ObjectKey,
+    applied: &Object,
+    workload: &Object,
+) -> Option<Loss> {
+    let strategy = "/spec/updateStrategy/type";
+    if applied.str_at(strategy) != Some("OnDelete") {
+        return None;
+    }
+
+    let text =
+        format!("The change replaces no pod of {key}, because its update strategy is OnDelete.");
+    let fix = "Delete its pods one by one after the rollout.";
+    let place = workload.place_of(strategy);
+    Some(Loss::new(WORKLOAD_NOT_RESTARTED, Severity::Warning, key, place, text, fix))
+}
+
+fn stale_until_restart(key: &ObjectKey, workload: &Object, effect: &str, place: Place) -> Loss {
+    let unit = if workload.is_of_compose() { "container" } else { "pod" };
+    let text = format!(
+        "The change restarts no {unit} of {}, so it {effect} until its next restart.",
+        workload.subject()
+    );
+    let fix = if workload.is_of_compose() {
+        "Run `docker compose restart` for it after the rollout."
+    } else {
+        "Put a checksum of the ConfigMap or Secret into the annotations of the pod template, or \
+         restart it after the rollout."
+    };
+    Loss::new(WORKLOAD_NOT_RESTARTED, Severity::Warning, key, place, text, fix)
+}
+
+/// The content of a variable or file that a server reads when it starts.
+struct StartupValue {
+    content: String,
+    place: Place,
+}
+
+/// Returns the known variables and mounted files of a server and its init containers, by name or
+/// path. Comments and the scripts of probes are left out.
 fn read_at_start(
     view: &View<'_>,
-    workload: &Workload<'_>,
+    workload: Workload<'_>,
     id: &ContainerId,
-) -> BTreeMap<String, (String, Place)> {
-    let mut all = BTreeMap::new();
-    for container in
-        workload.containers().filter(|container| container.init || container.pointer == id.pointer)
-    {
-        let variables = view
-            .index
-            .environment(&container)
-            .into_iter()
-            .filter(|_| !workload.object.is_of_compose());
-        all.extend(variables.filter_map(|one| Some((one.name, (one.value?, one.place)))));
+) -> BTreeMap<String, StartupValue> {
+    let mut values = BTreeMap::new();
+    for container in workload.containers() {
+        if !container.init && container.pointer != id.pointer {
+            continue;
+        }
+
+        if !workload.object.is_of_compose() {
+            for variable in view.index.environment(&container) {
+                let Some(content) = variable.value else { continue };
+                values.insert(variable.name, StartupValue { content, place: variable.place });
+            }
+        }
+
         let command = format!("{} {}", container.json["command"], container.json["args"]);
-        for file in view
-            .index
-            .mounted_files(&container)
-            .into_iter()
-            .filter(|file| !file.path.ends_with(".sh") || command.contains(&file.path))
-        {
-            let lines: Vec<&str> = file
-                .content
-                .lines()
-                .map(str::trim)
-                .filter(|line| !line.is_empty() && !line.starts_with('#'))
-                .collect();
-            all.insert(file.path.clone(), (lines.join("\n"), file.place.clone()));
+        for file in view.index.mounted_files(&container) {
+            let is_other_script = file.path.ends_with(".sh") && !command.contains(&file.path);
+            if !is_other_script {
+                let content = without_comments(&file.content);
+                values.insert(file.path, StartupValue { content, place: file.place });
+            }
         }
     }
-    all
+    values
 }
 
-fn restart_policy(pair: &Pair<'_>, old: &Redis, new: &Redis) -> Option<Loss> {
-    let (key, was) = (&new.server.id.workload, pair.old.index.get(&old.server.id.workload)?);
-    let place = pair
-        .new
-        .index
-        .get(key)?
-        .missing_restart_policy()
-        .filter(|_| was.is_of_compose() && was.missing_restart_policy().is_none())?;
-    let text = "Redis loses its restart policy, and would stay down after a reboot of the host."
-        .to_owned();
-    Some(Loss::new(
-        COMPOSE_NO_RESTART_POLICY,
-        Severity::Warning,
-        key,
-        place,
-        text,
-        "Set `restart: unless-stopped`.",
-    ))
+fn without_comments(text: &str) -> String {
+    let lines: Vec<&str> = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .collect();
+    lines.join("\n")
 }
 
-fn unset_variables(pair: &Pair<'_>) -> Vec<Loss> {
-    let [old, new] = [pair.old.state, pair.new.state].map(|state| {
-        state
-            .rendered
-            .subject
-            .releases()
-            .into_iter()
-            .flat_map(Releases::unset_variables)
-            .collect::<BTreeMap<_, _>>()
-    });
-    let loss = |(name, place): (&str, &Place)| {
+/// Returns the first name whose content differs. A name that only one version has counts only if
+/// both have the same sources.
+fn first_difference<'v>(
+    before: &'v BTreeMap<String, StartupValue>,
+    after: &'v BTreeMap<String, StartupValue>,
+    has_same_sources: bool,
+) -> Option<&'v String> {
+    after.keys().chain(before.keys()).find(|name| match (before.get(*name), after.get(*name)) {
+        (Some(old), Some(new)) => old.content != new.content,
+        _ => has_same_sources,
+    })
+}
+
+/// Returns a warning if a Redis of Compose had a restart policy and no longer has one.
+fn lost_restart_policy(pair: &Pair<'_>, old: &Redis, new: &Redis) -> Option<Loss> {
+    let old_service = pair.old.index.get(&old.server.id.workload)?;
+    if !old_service.is_of_compose() || old_service.missing_restart_policy().is_some() {
+        return None;
+    }
+
+    let key = &new.server.id.workload;
+    let place = pair.new.index.get(key)?.missing_restart_policy()?;
+    let text = "Redis loses its restart policy, and would stay down after a reboot of the host.";
+    let fix = "Set `restart: unless-stopped`.";
+    Some(Loss::new(COMPOSE_NO_RESTART_POLICY, Severity::Warning, key, place, text.to_owned(), fix))
+}
+
+/// Returns a warning for each Flux variable that has no value only after the change.
+fn newly_unset_variables(pair: &Pair<'_>) -> Vec<Loss> {
+    let Some(redis) = pair.new.roles.redis.first() else { return Vec::new() };
+    let key = &redis.server.id.workload;
+    let unset_before = unset_variables(pair.old.state);
+
+    let mut losses = Vec::new();
+    for (name, place) in unset_variables(pair.new.state) {
+        if unset_before.contains_key(name) {
+            continue;
+        }
+
         let text = format!(
             "The Flux variable {name} has no value. Since Flux 2.9 that stops its whole \
              Kustomization; earlier versions substitute nothing."
@@ -159,8 +192,18 @@ fn unset_variables(pair: &Pair<'_>) -> Vec<Loss> {
             "Set it in `postBuild`, give it a default with `${{{name}:=}}`, or write \
              `$${{{name}}}` if it is meant for a shell."
         );
-        let redis = &pair.new.roles.redis.first()?.server.id.workload;
-        Some(Loss::new(FLUX_VARIABLE_UNSET, Severity::Warning, redis, place.clone(), text, &fix))
-    };
-    new.into_iter().filter(|(name, _)| !old.contains_key(name)).filter_map(loss).collect()
+        losses.push(Loss::new(
+            FLUX_VARIABLE_UNSET,
+            Severity::Warning,
+            key,
+            place.clone(),
+            text,
+            &fix,
+        ));
+    }
+    losses
+}
+
+fn unset_variables(state: &State) -> BTreeMap<&str, &Place> {
+    state.rendered.subject.releases().into_iter().flat_map(Releases::unset_variables).collect()
 }

@@ -1,9 +1,14 @@
 //! Compares what both versions provide: the data of each Redis, the objects that pods refer to, the
 //! ways to Redis, and a change's effect.
+//!
+//! These checks read only the files. Each thing that the base provides and the change takes away
+//! becomes a [`Loss`].
 
+mod clients;
 mod data;
 mod effect;
 mod peers;
+mod policies;
 mod references;
 mod view;
 mod ways;
@@ -14,43 +19,50 @@ use super::{
     set::Set,
     side::Side,
     uses::Uses,
+    version::{BASE, CHANGE},
 };
 use crate::manifest::{ManifestSet, Object, ObjectKey, inventory::is_example};
 use std::{collections::BTreeSet, path::Path};
 use view::{Pair, View};
 
-/// Gives each set what the change takes away from it.
+/// Fills in the losses of each deployment that has a Redis in both versions.
 pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) {
     let configs = sides.each_ref().map(|side| side.config.clone());
-    let mut added = ManifestSet::default();
-    for file in diff.edited.iter().filter(|file| !is_example(Path::new(""), file)) {
-        let known: BTreeSet<ObjectKey> =
-            objects_in(sides[0].version, file).iter().map(Object::key).collect();
-        added.objects.extend(
-            objects_in(sides[1].version, file)
-                .into_iter()
-                .filter(|object| !known.contains(&object.key())),
-        );
-    }
+    let added = added_objects(sides, diff);
     for set in sets.iter_mut().filter(|set| set.rules.is_none()) {
         let [Some(old), Some(new)] = &set.states else { continue };
-        let (old, new) = (View::of(&mut sides[0], old), View::of(&mut sides[1], new));
+        let old = View::of(&mut sides[BASE], old);
+        let new = View::of(&mut sides[CHANGE], new);
         let pair = Pair::of(old, new, Uses::of(set, &configs).caches, &added);
-        let mut losses: Vec<Loss> = Vec::new();
-        for loss in [
-            data::losses(&pair),
-            references::losses(&pair),
-            ways::losses(&pair),
-            effect::losses(&pair),
-        ]
-        .concat()
-        {
-            if losses.iter().all(|known| known.finding.text != loss.finding.text) {
-                losses.push(loss);
-            }
-        }
+
+        let losses = distinct_losses(&pair);
         let deletions = data::deletions(&pair);
         set.losses = losses;
         data::record_deletions(set, deletions);
     }
+}
+
+/// Returns the objects that the change adds to any file of the repository, except examples.
+fn added_objects([base, change]: &[Side<'_>; 2], diff: &Diff) -> ManifestSet {
+    let mut added = ManifestSet::default();
+    for file in diff.edited.iter().filter(|file| !is_example(Path::new(""), file)) {
+        let old_keys: BTreeSet<ObjectKey> =
+            objects_in(base.version, file).iter().map(Object::key).collect();
+        let mut objects = objects_in(change.version, file);
+        objects.retain(|object| !old_keys.contains(&object.key()));
+        added.objects.extend(objects);
+    }
+    added
+}
+
+/// Runs all checks. Of several losses with the same text, only the first is kept.
+fn distinct_losses(pair: &Pair<'_>) -> Vec<Loss> {
+    let mut losses = data::losses(pair);
+    losses.extend(references::losses(pair));
+    losses.extend(ways::losses(pair));
+    losses.extend(effect::losses(pair));
+
+    let mut seen_texts = BTreeSet::new();
+    losses.retain(|loss| seen_texts.insert(loss.finding.text.clone()));
+    losses
 }

@@ -1,18 +1,22 @@
-//! Compares the peers of network policies by what they admit, however they are written.
+//! Compares the peers of network policies by the sources that they admit, however they are written.
+//!
+//! A peer is an entry under `from` in a NetworkPolicy: a selector for pods, or an IP block.
 
 use crate::manifest::{json, network_policy::NAMESPACE_NAME, selector};
 use serde_json::{Map, Value, json};
 use std::{net::IpAddr, ops::RangeInclusive};
 
-/// Combinations of labels to try for one peer. Beyond that, it counts as not covered.
-const MOST_CASES: usize = 2_000;
+/// How many combinations of labels to try for one peer. Beyond that, it counts as not covered.
+const MAX_CASES: usize = 2_000;
 
 /// The sources that may connect to a port.
 #[derive(Default)]
 pub(super) struct Admitted {
+    /// Whether every source is admitted.
     pub(super) anyone: bool,
     /// For each peer, its requirements on the labels of a pod and of its namespace.
     pods: Vec<Vec<Value>>,
+    /// The `ipBlock` of each peer that has one.
     blocks: Vec<Value>,
 }
 
@@ -24,20 +28,21 @@ impl Admitted {
             return;
         }
 
-        let own = json!({ "matchLabels": { NAMESPACE_NAME: namespace } });
-        let namespaces =
-            if peer["namespaceSelector"].is_null() { &own } else { &peer["namespaceSelector"] };
-        self.pods.push(
-            [requirements("pod", &peer["podSelector"]), requirements("namespace", namespaces)]
-                .concat(),
-        );
+        // Without a namespace selector, a peer means the namespace of its policy.
+        let own_namespace = json!({ "matchLabels": { NAMESPACE_NAME: namespace } });
+        let stated = &peer["namespaceSelector"];
+        let namespace_selector = if stated.is_null() { &own_namespace } else { stated };
+
+        let mut requirements = requirements_of("pod", &peer["podSelector"]);
+        requirements.extend(requirements_of("namespace", namespace_selector));
+        self.pods.push(requirements);
     }
 
     pub(super) fn is_empty(&self) -> bool {
         !self.anyone && self.pods.is_empty() && self.blocks.is_empty()
     }
 
-    /// Whether it is certain to admit all that the other admits.
+    /// Whether these peers are certain to admit every source that the `other` ones admit.
     pub(super) fn covers(&self, other: &Self) -> bool {
         if self.anyone || other.anyone {
             return self.anyone;
@@ -47,114 +52,137 @@ impl Admitted {
             && other.blocks.iter().all(|block| self.covers_block(block))
     }
 
-    /// Searches, label by label, for a pod that meets `wanted` and none of its own peers.
+    /// Whether every pod that meets the `wanted` requirements is admitted.
+    ///
+    /// This searches for a counterexample by fixing the labels of a pod one at a time. A case is
+    /// the list of peers that the labels so far have not ruled out, each with its remaining
+    /// requirements.
     fn covers_pods(&self, wanted: &[Value]) -> bool {
         if self.pods.iter().any(|peer| peer == wanted) {
             return true;
         }
 
-        let mut open: Vec<Vec<Vec<&Value>>> =
-            vec![self.pods.iter().map(|peer| peer.iter().collect()).collect()];
-        for _ in 0..MOST_CASES {
-            let Some(peers) = open.pop() else { return true };
+        let all_peers: Vec<Vec<&Value>> =
+            self.pods.iter().map(|peer| peer.iter().collect()).collect();
+        let mut cases = vec![all_peers];
+        for _ in 0..MAX_CASES {
+            let Some(peers) = cases.pop() else { return true };
+            // If no peer is left, the pod is a counterexample.
             let Some(shortest) = peers.iter().min_by_key(|peer| peer.len()) else { return false };
+            // A peer without remaining requirements admits the pod.
             let Some(next) = shortest.first() else { continue };
+
             let key = json::text(next, "/key");
             for label in distinct_labels(key, peers.iter().flatten().copied().chain(wanted)) {
-                if remaining(wanted.iter(), key, &label).is_some() {
-                    open.push(
-                        peers
-                            .iter()
-                            .filter_map(|peer| remaining(peer.iter().copied(), key, &label))
-                            .collect(),
-                    );
+                if remaining(wanted.iter(), key, &label).is_none() {
+                    continue;
                 }
+                let still_possible =
+                    peers.iter().filter_map(|peer| remaining(peer.iter().copied(), key, &label));
+                cases.push(still_possible.collect());
             }
         }
         false
     }
 
-    /// Membership changes only at the ends of a range, so those addresses decide.
+    /// Whether every address of the `wanted` IP block is admitted.
     fn covers_block(&self, wanted: &Value) -> bool {
-        if addresses(&wanted["cidr"]).is_none() {
+        if address_range(&wanted["cidr"]).is_none() {
             return self.blocks.contains(wanted);
         }
 
-        let is_v6 = |block: &Value| json::text(block, "/cidr").contains(':');
-        let own: Vec<&Value> =
-            self.blocks.iter().filter(|block| is_v6(block) == is_v6(wanted)).collect();
-        let written = own
-            .iter()
-            .copied()
-            .chain([wanted])
-            .flat_map(|block| json::list(block, "/except").iter().chain([&block["cidr"]]));
-        let ends = written
-            .filter_map(addresses)
-            .flat_map(|range| [*range.start(), range.end().saturating_add(1)]);
-        ends.filter(|address| has_address(wanted, *address))
-            .all(|address| own.iter().any(|block| has_address(block, address)))
+        let same_family: Vec<&Value> =
+            self.blocks.iter().filter(|block| is_ipv6(block) == is_ipv6(wanted)).collect();
+
+        // Membership changes only at the ends of a range, so it is enough to check those addresses.
+        let blocks = same_family.iter().copied().chain([wanted]);
+        for address in blocks.flat_map(boundaries) {
+            let is_admitted = same_family.iter().any(|block| has_address(block, address));
+            if has_address(wanted, address) && !is_admitted {
+                return false;
+            }
+        }
+        true
     }
 }
 
-/// A selector as expressions, with the `scope` before each key.
-fn requirements(scope: &str, selector: &Value) -> Vec<Value> {
-    let requirement = |key: &str, operator: &str, values| json!({ "key": format!("{scope} {key}"), "operator": operator, "values": values });
-    let mut all: Vec<Value> = json::map(selector, "/matchLabels")
-        .iter()
-        .map(|(key, value)| requirement(key, "In", json!([value])))
-        .collect();
+/// Converts a label selector into match expressions. Each key gets `scope` as a prefix, which keeps
+/// the labels of pods and of namespaces apart.
+fn requirements_of(scope: &str, selector: &Value) -> Vec<Value> {
+    let mut requirements = Vec::new();
+    for (key, value) in json::map(selector, "/matchLabels") {
+        requirements.push(requirement(scope, key, "In", &json!([value])));
+    }
     for expression in json::list(selector, "/matchExpressions") {
-        all.push(requirement(
-            json::text(expression, "/key"),
-            json::text(expression, "/operator"),
-            expression["values"].clone(),
-        ));
+        let key = json::text(expression, "/key");
+        let operator = json::text(expression, "/operator");
+        requirements.push(requirement(scope, key, operator, &expression["values"]));
     }
-    all
+    requirements
 }
 
-/// The label with each value that the requirements name, with another one, and without the label.
+fn requirement(scope: &str, key: &str, operator: &str, values: &Value) -> Value {
+    json!({ "key": format!("{scope} {key}"), "operator": operator, "values": values })
+}
+
+/// Returns every state of one label that the requirements can tell apart: absent, each value that
+/// they name, and any other value.
 fn distinct_labels<'v>(
     key: &str,
     requirements: impl Iterator<Item = &'v Value>,
 ) -> Vec<Map<String, Value>> {
-    let named = requirements
-        .filter(|one| one["key"] == key)
-        .flat_map(|one| json::list(one, "/values"))
+    let named_values = requirements
+        .filter(|requirement| requirement["key"] == key)
+        .flat_map(|requirement| json::list(requirement, "/values"))
         .cloned();
-    let mut all = vec![Map::new()];
-    for value in named.chain([json!("any other value")]) {
+
+    let mut labels = vec![Map::new()];
+    for value in named_values.chain([json!("any other value")]) {
         let label = Map::from_iter([(key.to_owned(), value)]);
-        if !all.contains(&label) {
-            all.push(label);
+        if !labels.contains(&label) {
+            labels.push(label);
         }
     }
-    all
+    labels
 }
 
-/// The requirements on other keys; `None` if the label fails one.
+/// Returns the requirements on other keys, or `None` if the label fails one on its own key.
 fn remaining<'v>(
     requirements: impl Iterator<Item = &'v Value>,
     key: &str,
     label: &Map<String, Value>,
 ) -> Option<Vec<&'v Value>> {
-    let (decided, others): (Vec<_>, Vec<_>) = requirements.partition(|one| one["key"] == key);
-    decided.iter().all(|one| selector::meets(one, label)).then_some(others)
+    let (on_key, others): (Vec<_>, Vec<_>) =
+        requirements.partition(|requirement| requirement["key"] == key);
+    on_key.iter().all(|requirement| selector::meets(requirement, label)).then_some(others)
+}
+
+fn is_ipv6(block: &Value) -> bool {
+    json::text(block, "/cidr").contains(':')
+}
+
+/// Returns for each range of an IP block its first address and the one after its last.
+fn boundaries(block: &Value) -> Vec<u128> {
+    let cidrs = json::list(block, "/except").iter().chain([&block["cidr"]]);
+    let ranges = cidrs.filter_map(address_range);
+    ranges.flat_map(|range| [*range.start(), range.end().saturating_add(1)]).collect()
 }
 
 fn has_address(block: &Value, address: u128) -> bool {
-    let has_it = |cidr: &Value| addresses(cidr).is_some_and(|range| range.contains(&address));
-    has_it(&block["cidr"]) && !json::list(block, "/except").iter().any(has_it)
+    let contains = |cidr: &Value| address_range(cidr).is_some_and(|range| range.contains(&address));
+    contains(&block["cidr"]) && !json::list(block, "/except").iter().any(contains)
 }
 
-fn addresses(cidr: &Value) -> Option<RangeInclusive<u128>> {
-    let (address, length) = cidr.as_str()?.split_once('/')?;
+/// Parses a CIDR such as `10.0.0.0/8`. Returns `None` if it is invalid.
+fn address_range(cidr: &Value) -> Option<RangeInclusive<u128>> {
+    let (address, prefix_length) = cidr.as_str()?.split_once('/')?;
     let bits = match address.parse().ok()? {
-        IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
+        // In the highest bits, so that a prefix length means the same for both families.
+        IpAddr::V4(address) => u128::from(address.to_bits()) << (u128::BITS - u32::BITS),
         IpAddr::V6(address) => address.to_bits(),
     };
-    let hosts = u128::MAX.checked_shr(length.parse().ok()?).unwrap_or(0);
-    Some((bits & !hosts)..=(bits | hosts))
+    let host_mask = u128::MAX.checked_shr(prefix_length.parse().ok()?).unwrap_or(0);
+    Some((bits & !host_mask)..=(bits | host_mask))
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
-//! Objects and keys that Redis or its clients refer to, and that the change takes away.
+//! Finds the objects and keys that Redis or its clients refer to, and that the change takes away.
+//!
+//! A run can miss these, because it makes up a stand-in for an object that no file has.
 
 use super::view::{Pair, View};
 use crate::{
@@ -10,22 +12,24 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The fields by which a pod names other objects that it needs.
-const NAMED: [(&str, &str); 3] = [
+/// The fields of a pod spec that name another object that the pod needs, each with its kind.
+const POD_REFERENCES: [(&str, &str); 3] = [
     ("imagePullSecrets/0/name", "Secret"),
     ("serviceAccountName", "ServiceAccount"),
     ("priorityClassName", "PriorityClass"),
 ];
 
-/// What one version has for references.
-struct Supply<'v> {
+/// Resolves references within one version of a deployment.
+struct ReferenceResolver<'v> {
     view: &'v View<'v>,
+    /// The objects that an operator makes, each with the custom resource that asks for it.
     makers: BTreeMap<ObjectKey, Maker>,
+    /// The workloads that run Redis or Sentinel.
     servers: BTreeSet<&'v ObjectKey>,
 }
 
-impl<'v> Supply<'v> {
-    fn of(view: &'v View<'v>) -> Self {
+impl<'v> ReferenceResolver<'v> {
+    fn new(view: &'v View<'v>) -> Self {
         Self {
             view,
             makers: Maker::all_of(view.index.all),
@@ -33,109 +37,315 @@ impl<'v> Supply<'v> {
         }
     }
 
+    /// Returns the references of a workload. Only those of a server include [`POD_REFERENCES`].
     fn references(&self, key: &ObjectKey) -> Vec<Reference> {
         let Some(workload) = self.view.workload(key) else { return Vec::new() };
-        let named = NAMED
-            .iter()
-            .filter(|_| self.servers.contains(key))
-            .filter_map(|(field, kind)| named_by(&workload, field, kind));
-        Reference::all_of(&self.view.index, &workload).into_iter().chain(named).collect()
+        let mut references = Reference::all_of(&self.view.index, &workload);
+        if self.servers.contains(key) {
+            for (field, kind) in POD_REFERENCES {
+                references.extend(reference_in_field(workload, field, kind));
+            }
+        }
+        references
     }
 
-    /// The object itself, or the one that an operator makes it of and deletes it with.
+    /// Returns the object itself, or else the custom resource from which an operator makes it and
+    /// with which the operator deletes it.
     fn provider(&self, key: &ObjectKey) -> Option<&'v Object> {
-        self.view.index.get(key).or_else(|| {
-            self.view
-                .index
-                .all
-                .objects
-                .get(self.makers.get(key).filter(|maker| !maker.leaves_it)?.index)
-        })
+        if let Some(object) = self.view.index.get(key) {
+            return Some(object);
+        }
+
+        let maker = self.makers.get(key).filter(|maker| !maker.leaves_it)?;
+        self.view.index.all.objects.get(maker.index)
     }
 
+    /// Whether a file has the object, or an operator makes it.
     fn has(&self, key: &ObjectKey) -> bool {
         self.view.index.get(key).is_some() || self.makers.contains_key(key)
     }
 
-    /// Whether the files decide if it exists.
-    fn shows(&self, file: &TlsFile) -> bool {
+    /// Whether the manifests show if this TLS file exists.
+    fn knows(&self, file: &TlsFile) -> bool {
         self.view.index.get(&file.holder).is_some()
             || self.makers.get(&file.holder).is_some_and(|maker| maker.lists(&file.entry))
     }
 
-    /// `None` if no file has the object.
+    /// Whether the object has the key that the reference needs. `None` if no file has the object.
     fn meets(&self, reference: &Reference) -> Option<bool> {
         reference.is_met(&self.view.index, &self.makers)
     }
 }
 
-fn named_by(workload: &Workload<'_>, field: &str, kind: &str) -> Option<Reference> {
-    let (object, at) = (workload.object, format!("{}/{field}", workload.pod_spec()));
-    let name = object.str_at(&at).filter(|name| *name != "default")?;
+/// Returns the reference in a field of the pod spec, unless the field is absent or `default`.
+fn reference_in_field(workload: Workload<'_>, field: &str, kind: &str) -> Option<Reference> {
+    let object = workload.object;
+    let pointer = format!("{}/{field}", workload.pod_spec());
+    let name = object.str_at(&pointer).filter(|name| *name != "default")?;
+
     let namespace = if kind == "PriorityClass" { "" } else { object.namespace() };
     let to = ObjectKey { kind: kind.into(), namespace: namespace.into(), name: name.into() };
-    Some(Reference { to, entry: None, variable: String::new(), place: object.place_of(&at) })
+    Some(Reference { to, entry: None, variable: String::new(), place: object.place_of(&pointer) })
 }
 
+/// Decides which references matter for Redis. Anything else that a client needs decides nothing.
+struct RedisRelevance<'r> {
+    base: &'r View<'r>,
+    /// The objects that a server refers to in either version.
+    used_by_servers: BTreeSet<ObjectKey>,
+    /// The names of the settings through which a client connects in either version.
+    settings: BTreeSet<&'r str>,
+}
+
+impl<'r> RedisRelevance<'r> {
+    fn new(old: &ReferenceResolver<'r>, new: &ReferenceResolver<'r>) -> Self {
+        let mut used_by_servers = BTreeSet::new();
+        let mut settings = BTreeSet::new();
+        for version in [old, new] {
+            for server in &version.servers {
+                used_by_servers.extend(version.references(server).into_iter().map(|used| used.to));
+            }
+            let connections = &version.view.state.applications.connections;
+            settings.extend(connections.iter().map(|connection| &*connection.setting));
+        }
+        Self { base: old.view, used_by_servers, settings }
+    }
+
+    fn matters(&self, reference: &Reference) -> bool {
+        let Reference { to, entry, variable, .. } = reference;
+        if self.used_by_servers.contains(to) || mentions_redis(&to.name) {
+            return true;
+        }
+        if let Some(entry) = entry {
+            return self.is_for_redis(entry) || self.is_for_redis(variable);
+        }
+
+        let Some(object) = self.base.index.get(to) else { return false };
+        object.entries().keys().any(|entry| self.is_for_redis(entry))
+    }
+
+    fn is_for_redis(&self, name: &str) -> bool {
+        mentions_redis(name) || self.settings.contains(name)
+    }
+}
+
+/// A reference that the change breaks.
+struct MissingReference {
+    severity: Severity,
+    /// The end of the sentence "WORKLOAD needs …": the object or key, and why it is missing.
+    description: String,
+    fix: &'static str,
+}
+
+/// Returns the losses of referenced objects, keys, certificates and namespaces.
 pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
-    let (old, new) = (Supply::of(&pair.old), Supply::of(&pair.new));
-    let of_servers = [&old, &new]
-        .into_iter()
-        .flat_map(|supply| supply.servers.iter().flat_map(move |key| supply.references(key)));
-    let of_servers: BTreeSet<ObjectKey> = of_servers.map(|reference| reference.to).collect();
-    let states = [pair.old.state, pair.new.state];
-    let settings: BTreeSet<&str> = states
-        .iter()
-        .flat_map(|state| &state.applications.connections)
-        .map(|one| &*one.setting)
-        .collect();
-    let is_for_redis = |name: &str| mentions_redis(name) || settings.contains(name);
-    // What a client needs for something else than Redis decides nothing.
-    let matters = |Reference { to, entry, variable, .. }: &Reference| match entry {
-        _ if of_servers.contains(to) || mentions_redis(&to.name) => true,
-        Some(entry) => is_for_redis(entry) || is_for_redis(variable),
-        None => pair
-            .old
-            .index
-            .get(to)
-            .is_some_and(|object| object.entries().keys().any(|entry| is_for_redis(entry))),
-    };
-    let running = states
-        .iter()
-        .flat_map(|state| state.running.workloads())
-        .map(|workload| workload.object.key());
-    let workloads: BTreeSet<ObjectKey> =
-        running.chain(new.servers.iter().map(|key| (*key).clone())).collect();
-    let mut all = Vec::new();
+    let old = ReferenceResolver::new(&pair.old);
+    let new = ReferenceResolver::new(&pair.new);
+
+    let mut losses = broken_references(pair, &old, &new);
+    if !losses.iter().any(|loss| loss.stops_redis) {
+        losses.extend(unproven_certificates(pair, &old, &new));
+    }
+    losses.extend(unstated_namespaces(pair));
+    losses
+}
+
+fn broken_references<'v>(
+    pair: &Pair<'_>,
+    old: &ReferenceResolver<'v>,
+    new: &ReferenceResolver<'v>,
+) -> Vec<Loss> {
+    let relevance = RedisRelevance::new(old, new);
+    let running = pair.old.state.running.workloads().chain(pair.new.state.running.workloads());
+    let mut workloads: BTreeSet<ObjectKey> =
+        running.map(|workload| workload.object.key()).collect();
+    workloads.extend(new.servers.iter().copied().cloned());
+
+    let mut losses = Vec::new();
     for workload in &workloads {
-        for reference in new.references(workload).iter().filter(|reference| matters(reference)) {
-            let found = match new.meets(reference) {
+        for reference in new.references(workload) {
+            if !relevance.matters(&reference) {
+                continue;
+            }
+            let missing = match new.meets(&reference) {
                 Some(true) => None,
-                Some(false) => lacking_entry([&old, &new], workload, reference),
+                Some(false) => missing_key(old, new, workload, &reference),
                 None if is_made_elsewhere(pair, &reference.to) => None,
-                None if old.meets(reference).is_some() => removed(pair, &old, &reference.to),
-                None => redirected([&old, &new], workload, &reference.to),
+                None if old.meets(&reference).is_some() => removed_object(pair, old, &reference.to),
+                None => redirected_reference(old, new, workload, &reference.to),
             };
-            all.extend(found.map(|(severity, what, fix)| Loss {
-                stops_redis: severity > Severity::Warning && new.servers.contains(workload),
-                ..Loss::new(
-                    REFERENCE_MISSING,
-                    severity,
-                    workload,
-                    reference.place.clone(),
-                    format!("{workload} needs {what}."),
-                    fix,
-                )
-            }));
+            let Some(MissingReference { severity, description, fix }) = missing else { continue };
+
+            let text = format!("{workload} needs {description}.");
+            let loss = Loss::new(REFERENCE_MISSING, severity, workload, reference.place, text, fix);
+            let stops_redis = severity > Severity::Warning && new.servers.contains(workload);
+            losses.push(Loss { stops_redis, ..loss });
         }
     }
-    if !all.iter().any(|loss| loss.stops_redis) {
-        all.extend(unproven_certificates(pair, &old, &new));
-    }
-    all.extend(unstated_namespaces(pair));
-    all
+    losses
 }
 
+/// Checks a reference to a key that its object lacks after the change. Returns `None` if that is
+/// not the fault of the change, or is not certain.
+fn missing_key(
+    old: &ReferenceResolver<'_>,
+    new: &ReferenceResolver<'_>,
+    workload: &ObjectKey,
+    reference: &Reference,
+) -> Option<MissingReference> {
+    let Reference { to, entry, .. } = reference;
+    let is_same = |other: &Reference| other.to == *to && other.entry == *entry;
+    let is_lost = match old.meets(reference) {
+        Some(true) => true,
+        // The reference was broken in the base already.
+        Some(false) if old.references(workload).iter().any(is_same) => false,
+        // For a server, a run shows whether the key is missing.
+        _ => !new.servers.contains(workload) && !may_gain_keys(new.view, to),
+    };
+    if !is_lost {
+        return None;
+    }
+
+    let description = format!(
+        "the key {} of {to}, which has no such key after the change. Its next pod cannot start",
+        entry.as_ref()?
+    );
+    let fix = "Keep the key, or change this reference too.";
+    Some(MissingReference { severity: Severity::Error, description, fix })
+}
+
+/// Whether a controller may add keys to the object. Any annotation may ask for that.
+fn may_gain_keys(view: &View<'_>, key: &ObjectKey) -> bool {
+    let Some(object) = view.index.get(key) else { return true };
+    !json::map(&object.json, "/metadata/annotations").is_empty()
+}
+
+/// Whether the change moves the object to another deployment, or adds or edits a custom resource
+/// that may make it.
+fn is_made_elsewhere(pair: &Pair<'_>, key: &ObjectKey) -> bool {
+    if pair.is_moved(key) {
+        return true;
+    }
+
+    let is_new_or_edited = |object: &Object| {
+        pair.old.index.get(&object.key()).is_none_or(|old| old.json != object.json)
+    };
+    let mut objects = pair.new.index.all.objects.iter().chain(&pair.added.objects);
+    key.kind == "Secret"
+        && objects.any(|object| may_make_secret(object, &key.name) && is_new_or_edited(object))
+}
+
+/// Whether the object is a custom resource of an unknown kind for Secrets, and mentions this name.
+fn may_make_secret(object: &Object, name: &str) -> bool {
+    let is_custom = !is_built_in(object.api_version());
+    if !is_custom || !object.kind().contains("Secret") || Maker::knows(object.kind()) {
+        return false;
+    }
+
+    let mut texts = Vec::new();
+    json::every_text(&object.json, &mut texts);
+    texts.contains(&name)
+}
+
+/// Checks a new reference to an object that no file has. It counts if it replaces a reference to an
+/// object of the same kind that was in the files.
+fn redirected_reference(
+    old: &ReferenceResolver<'_>,
+    new: &ReferenceResolver<'_>,
+    workload: &ObjectKey,
+    key: &ObjectKey,
+) -> Option<MissingReference> {
+    let before = old.references(workload);
+    let after = new.references(workload);
+    if before.iter().any(|reference| reference.to == *key) {
+        return None;
+    }
+
+    let dropped = before
+        .iter()
+        .filter(|reference| reference.to.kind == key.kind && old.meets(reference).is_some())
+        .find(|reference| after.iter().all(|kept| kept.to != reference.to))?;
+
+    // A Secret may leave the files on purpose, as with the `existingSecret` of a chart.
+    let severity = if key.kind == "Secret" && new.meets(dropped).is_none() {
+        Severity::Warning
+    } else {
+        Severity::Untested
+    };
+    let description = format!("{key}, which is in no file, in the place of {}", dropped.to);
+    let fix = "Correct the name. If something else creates the object, make sure that it exists \
+               before the rollout.";
+    Some(MissingReference { severity, description, fix })
+}
+
+/// Checks an object that only the files of the base have. Returns `None` if the deployment tool
+/// leaves it in the cluster.
+fn removed_object(
+    pair: &Pair<'_>,
+    old: &ReferenceResolver<'_>,
+    key: &ObjectKey,
+) -> Option<MissingReference> {
+    let provider = old.provider(key)?;
+    let removal = pair.old.stock.removal(&pair.new.stock, provider, None)?;
+    let fix = if key.kind == "Secret" {
+        "Keep it, or add an ExternalSecret or SealedSecret for it. If something else creates it, \
+         accept this finding."
+    } else {
+        "Keep it. If something else creates it, accept this finding."
+    };
+
+    if let Some(versions) = removal.unless {
+        let description = format!("{key}, which stays only with {versions}: {}", removal.why);
+        return Some(MissingReference { severity: Severity::Warning, description, fix });
+    }
+
+    let severity = if removal.is_certain { Severity::Error } else { Severity::Untested };
+    let description = format!(
+        "{key}, which the change would delete: {}. Without it, the next pod cannot start",
+        removal.why
+    );
+    Some(MissingReference { severity, description, fix })
+}
+
+/// Returns a loss for each server that needs a TLS file that no manifest has.
+///
+/// A run generates a certificate under any name. That proves nothing for a new name, or for a
+/// certificate that the change removes.
+fn unproven_certificates(
+    pair: &Pair<'_>,
+    old: &ReferenceResolver<'_>,
+    new: &ReferenceResolver<'_>,
+) -> Vec<Loss> {
+    let old_servers = pair.old.roles.servers();
+    let old_files: BTreeSet<TlsFile> =
+        old_servers.flat_map(|server| TlsFile::all_of(&pair.old.index, server)).collect();
+    let is_removed = |holder: &ObjectKey| {
+        old.has(holder) && !new.has(holder) && !is_made_elsewhere(pair, holder)
+    };
+
+    let mut losses = Vec::new();
+    for server in pair.new.roles.servers() {
+        let unproven = TlsFile::all_of(&pair.new.index, server)
+            .into_iter()
+            .filter(|file| !new.knows(file))
+            .find(|file| !old_files.contains(file) || is_removed(&file.holder));
+        let Some(TlsFile { holder, entry, .. }) = unproven else { continue };
+
+        let workload = &server.id.workload;
+        let text = format!(
+            "{workload} needs the key {entry} of {holder} for TLS, and no file has it after the \
+             change."
+        );
+        let fix = "Make sure that something else creates and renews it, and accept this finding.";
+        let place = server.id.place.clone();
+        let loss = Loss::new(REFERENCE_MISSING, Severity::Untested, workload, place, text, fix);
+        losses.push(Loss { stops_redis: is_removed(&holder), ..loss });
+    }
+    losses
+}
+
+/// Returns a loss for each object whose namespace is only assumed after the change.
+///
 /// A run assumes the servers' namespace for an object that they need. That proves nothing if the
 /// base did not rely on it.
 fn unstated_namespaces(pair: &Pair<'_>) -> Vec<Loss> {
@@ -145,175 +355,32 @@ fn unstated_namespaces(pair: &Pair<'_>) -> Vec<Loss> {
     }
 
     let assumed_before = pair.old.index.all.inferred_namespace().map(|(namespace, _)| namespace);
-    let mut all = Vec::new();
+    let mut losses = Vec::new();
     for object in objects.iter().filter(|object| object.has_inferred_namespace()) {
-        let (key, namespace) = (object.key(), object.namespace());
-        let was_stated = pair.old.index.get(&key).is_some_and(|old| !old.has_inferred_namespace());
+        let key = object.key();
+        let namespace = object.namespace();
         let is_newly_assumed = object.shows_namespace() && assumed_before != Some(namespace);
-        if is_newly_assumed
-            || was_stated
-                && (object.shows_namespace() || pair.new.state.running.get(&key).is_some())
-        {
-            let (kind, name) = (object.kind(), object.name());
-            let text = format!(
-                "{kind} {name} states no namespace after the change. It is in {namespace} only if \
-                 it is applied there."
-            );
-            let fix = format!(
-                "Add `namespace: {namespace}` to it, or pass `--release-namespace {namespace}` if \
-                 you apply it there."
-            );
-            all.push(Loss::new(
-                REFERENCE_MISSING,
-                Severity::Untested,
-                &key,
-                object.place.clone(),
-                text,
-                &fix,
-            ));
+        let was_stated = pair.old.index.get(&key).is_some_and(|old| !old.has_inferred_namespace());
+        let matters = object.shows_namespace() || pair.new.state.running.get(&key).is_some();
+        if is_newly_assumed || (was_stated && matters) {
+            losses.push(unstated_namespace(object));
         }
     }
-    all
+    losses
 }
 
-/// A run generates a certificate under any name. That proves nothing for a new name, or for a
-/// certificate that the change removes.
-fn unproven_certificates(pair: &Pair<'_>, old: &Supply<'_>, new: &Supply<'_>) -> Vec<Loss> {
-    let known: BTreeSet<TlsFile> = pair
-        .old
-        .roles
-        .servers()
-        .flat_map(|server| TlsFile::all_of(&pair.old.index, server))
-        .collect();
-    let is_removed = |holder: &ObjectKey| {
-        old.has(holder) && !new.has(holder) && !is_made_elsewhere(pair, holder)
-    };
-    let mut all = Vec::new();
-    for server in pair.new.roles.servers() {
-        let mut outside =
-            TlsFile::all_of(&pair.new.index, server).into_iter().filter(|file| !new.shows(file));
-        let Some(TlsFile { holder, entry, .. }) =
-            outside.find(|file| !known.contains(file) || is_removed(&file.holder))
-        else {
-            continue;
-        };
-
-        let workload = &server.id.workload;
-        let text = format!(
-            "{workload} needs the key {entry} of {holder} for TLS, and no file has it after the \
-             change."
-        );
-        let fix = "Make sure that something else creates and renews it, and accept this finding.";
-        let loss = Loss::new(
-            REFERENCE_MISSING,
-            Severity::Untested,
-            workload,
-            server.id.place.clone(),
-            text,
-            fix,
-        );
-        all.push(Loss { stops_redis: is_removed(&holder), ..loss });
-    }
-    all
-}
-
-/// How much it matters, what the workload needs and why it lacks that, and the fix.
-type Lack = (Severity, String, &'static str);
-
-fn lacking_entry(
-    [old, new]: [&Supply<'_>; 2],
-    workload: &ObjectKey,
-    reference: &Reference,
-) -> Option<Lack> {
-    let Reference { to, entry, .. } = reference;
-    let is_old =
-        || old.references(workload).iter().any(|known| (&known.to, &known.entry) == (to, entry));
-    // An annotation may ask a controller to add the key.
-    let may_be_added = || {
-        new.view
-            .index
-            .get(to)
-            .is_none_or(|object| !json::map(&object.json, "/metadata/annotations").is_empty())
-    };
-    let is_lost = match old.meets(reference) {
-        Some(true) => true,
-        Some(false) if is_old() => false,
-        // A run shows that of a server.
-        _ => !new.servers.contains(workload) && !may_be_added(),
-    };
-    let what = format!(
-        "the key {} of {to}, which has no such key after the change. Its next pod cannot start",
-        entry.as_ref()?
+fn unstated_namespace(object: &Object) -> Loss {
+    let namespace = object.namespace();
+    let text = format!(
+        "{} {} states no namespace after the change. It is in {namespace} only if it is applied \
+         there.",
+        object.kind(),
+        object.name()
     );
-    is_lost.then_some((Severity::Error, what, "Keep the key, or change this reference too."))
-}
-
-/// Whether the change moves it to another deployment, or adds a custom resource that may make it.
-fn is_made_elsewhere(pair: &Pair<'_>, key: &ObjectKey) -> bool {
-    let may_make = |object: &Object| {
-        let mut texts = Vec::new();
-        if key.kind == "Secret"
-            && !is_built_in(object.api_version())
-            && object.kind().contains("Secret")
-            && !Maker::knows(object.kind())
-        {
-            json::every_text(&object.json, &mut texts);
-        }
-        texts.contains(&key.name.as_str())
-            && pair.old.index.get(&object.key()).is_none_or(|old| old.json != object.json)
-    };
-    pair.is_moved(key) || pair.new.index.all.objects.iter().chain(&pair.added.objects).any(may_make)
-}
-
-/// A reference to an object of the files becomes one to an object that no file has.
-fn redirected([old, new]: [&Supply<'_>; 2], workload: &ObjectKey, key: &ObjectKey) -> Option<Lack> {
-    let (before, after) = (old.references(workload), new.references(workload));
-    let is_dropped = |one: &&Reference| {
-        one.to.kind == key.kind
-            && old.meets(one).is_some()
-            && after.iter().all(|now| now.to != one.to)
-    };
-    let dropped =
-        before.iter().find(is_dropped).filter(|_| before.iter().all(|one| one.to != *key))?;
-    // A Secret may leave the files on purpose, as with the `existingSecret` of a chart.
-    let severity = if key.kind == "Secret" && new.meets(dropped).is_none() {
-        Severity::Warning
-    } else {
-        Severity::Untested
-    };
-    let what = format!("{key}, which is in no file, in the place of {}", dropped.to);
-    Some((
-        severity,
-        what,
-        "Correct the name. If something else creates the object, make sure that it exists before \
-         the rollout.",
-    ))
-}
-
-fn removed(pair: &Pair<'_>, old: &Supply<'_>, key: &ObjectKey) -> Option<Lack> {
-    let provider = old.provider(key)?;
-    let removal = pair.old.stock.removal(&pair.new.stock, provider, None)?;
-    let fix = "Keep it, or add an ExternalSecret or SealedSecret for it. If something else \
-               creates it, accept this finding.";
-    let fix = if key.kind == "Secret" {
-        fix
-    } else {
-        "Keep it. If something else creates it, accept this finding."
-    };
-    if let Some(versions) = removal.unless {
-        return Some((
-            Severity::Warning,
-            format!("{key}, which stays only with {versions}: {}", removal.why),
-            fix,
-        ));
-    }
-    let severity = if removal.is_certain { Severity::Error } else { Severity::Untested };
-    Some((
-        severity,
-        format!(
-            "{key}, which the change would delete: {}. Without it, the next pod cannot start",
-            removal.why
-        ),
-        fix,
-    ))
+    let fix = format!(
+        "Add `namespace: {namespace}` to it, or pass `--release-namespace {namespace}` if you \
+         apply it there."
+    );
+    let place = object.place.clone();
+    Loss::new(REFERENCE_MISSING, Severity::Untested, &object.key(), place, text, &fix)
 }

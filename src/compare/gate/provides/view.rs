@@ -1,4 +1,5 @@
-//! Both versions of a deployment, with each Redis followed from one to the other.
+//! Indexes both versions of a deployment for the checks, and matches each Redis of the base with
+//! the one that it becomes.
 
 use crate::{
     compare::gate::{side::Side, state::State, stock::Stock},
@@ -11,6 +12,7 @@ use crate::{
 };
 use std::cell::OnceCell;
 
+/// One version of a deployment, with lookups for all its objects.
 pub(super) struct View<'s> {
     pub(super) state: &'s State,
     pub(super) index: Index<'s>,
@@ -18,6 +20,7 @@ pub(super) struct View<'s> {
     pub(super) proxies: Vec<Proxy>,
     pub(super) stock: Stock,
     config: Config,
+    /// The result of [`Self::calls`], computed on first use.
     calls: OnceCell<Vec<Call>>,
 }
 
@@ -36,7 +39,8 @@ impl<'s> View<'s> {
         }
     }
 
-    /// The hosts that commands name. A run shows what becomes of those of the servers.
+    /// Returns the hosts that the commands of containers name. The commands of Redis and Sentinel
+    /// are left out, because a run tests those.
     pub(super) fn calls(&self) -> &[Call] {
         let containers = self.index.all.workloads().flat_map(|workload| workload.containers());
         let others = containers.filter(|container| !self.is_server(container));
@@ -56,6 +60,7 @@ impl<'s> View<'s> {
         self.index.get(key).and_then(Workload::of)
     }
 
+    /// Returns the connections to a Redis, and the purpose for which it is used.
     pub(super) fn usage(&self, redis: &Redis) -> Usage {
         self.config.usage(&self.state.applications, redis)
     }
@@ -65,12 +70,13 @@ impl<'s> View<'s> {
     }
 }
 
+/// Both versions of a deployment.
 pub(super) struct Pair<'s> {
     pub(super) old: View<'s>,
     pub(super) new: View<'s>,
     /// The workloads of the base that may lose their data.
     pub(super) caches: Vec<ObjectKey>,
-    /// For each new Redis, the index of the old one.
+    /// For each Redis of the change, its index in the base. `None` if it is new.
     counterparts: Vec<Option<usize>>,
     /// The objects that the change adds to any file of the repository, except examples.
     pub(super) added: &'s ManifestSet,
@@ -86,7 +92,7 @@ impl<'s> Pair<'s> {
         Self { counterparts: old.roles.counterparts(&new.roles), old, new, caches, added }
     }
 
-    /// Each Redis that both versions have.
+    /// Returns the old and the new form of each Redis that both versions have.
     pub(super) fn redis(&self) -> impl Iterator<Item = (&Redis, &Redis)> {
         self.counterparts
             .iter()
@@ -96,18 +102,18 @@ impl<'s> Pair<'s> {
 
     /// Whether an object leaves this deployment for another file of the repository.
     pub(super) fn is_moved(&self, key: &ObjectKey) -> bool {
-        let is_it = |other: ObjectKey| {
-            other.kind == key.kind
-                && other.name == key.name
-                && (other.namespace == key.namespace || other.namespace == "default")
-        };
-        self.new.index.get(key).is_none()
-            && self
-                .added
-                .objects
-                .iter()
-                .map(Object::key)
-                .chain(Maker::all_of(self.added).into_keys())
-                .any(is_it)
+        if self.new.index.get(key).is_some() {
+            return false;
+        }
+
+        let written = self.added.objects.iter().map(Object::key);
+        let made_by_operators = Maker::all_of(self.added).into_keys();
+        written.chain(made_by_operators).any(|added| may_be_same_object(&added, key))
     }
+}
+
+/// An object that is read straight from its file may have no namespace, and is then in `default`.
+fn may_be_same_object(added: &ObjectKey, key: &ObjectKey) -> bool {
+    let namespace_fits = added.namespace == key.namespace || added.namespace == "default";
+    added.kind == key.kind && added.name == key.name && namespace_fits
 }

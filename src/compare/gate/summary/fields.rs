@@ -1,56 +1,73 @@
-//! Finds the fields in which two versions of an object differ. Items of a list go by their names,
-//! because overlays shift their positions.
+//! Finds the fields in which two versions of an object differ.
+//!
+//! Items of a list are matched by their names, because overlays shift their positions.
 
-use crate::manifest::pointer;
+use crate::{
+    compare::gate::version::{BASE, CHANGE},
+    manifest::pointer,
+};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The fields that name an item of a list.
-const NAMES: [&str; 4] = ["name", "alert", "record", "mountPath"];
+/// The fields that give an item of a list its name.
+const NAME_FIELDS: [&str; 4] = ["name", "alert", "record", "mountPath"];
 
 /// A field before and after the change.
 #[derive(Clone, Default)]
 pub(super) struct Field<'v> {
-    /// `spec.containers[redis].image`.
+    /// The path that the summary shows, such as `spec.containers[redis].image`.
     pub(super) path: String,
-    /// Its key, or the name of the item whose `value` it is.
+    /// The key of the field. For the `value` of a named item, it is the name of that item.
     pub(super) name: &'v str,
+    /// The JSON pointer in each version.
     pub(super) pointers: [String; 2],
+    /// The value in each version that has the field.
     pub(super) values: [Option<&'v Value>; 2],
 }
 
 impl<'v> Field<'v> {
+    /// Returns the innermost fields in which two documents differ.
     pub(super) fn differing(old: &'v Value, new: &'v Value) -> Vec<Self> {
-        Self { values: [Some(old), Some(new)], ..Self::default() }.differences()
+        Self { values: [Some(old), Some(new)], ..Self::default() }.innermost_differences()
     }
 
-    /// The old and the new key, if one block takes the place of another in an item:
-    /// `persistentVolumeClaim` and `emptyDir`.
+    /// Returns the old and the new key if the only edit of this list item is that one block
+    /// replaces another, such as `persistentVolumeClaim` and `emptyDir`.
     pub(super) fn replaced_block(&self) -> Option<[&'v str; 2]> {
-        let children = self.children();
-        let [one, other] = children.as_slice() else { return None };
-        match (one.values, other.values) {
-            _ if !self.path.ends_with(']') => None,
-            ([Some(Value::Object(_)), None], [None, Some(Value::Object(_))]) => {
-                Some([one.name, other.name])
-            }
-            ([None, Some(Value::Object(_))], [Some(Value::Object(_)), None]) => {
-                Some([other.name, one.name])
-            }
-            _ => None,
+        let is_list_item = self.path.ends_with(']');
+        if !is_list_item {
+            return None;
+        }
+
+        let children = self.differing_children();
+        let [first, second] = children.as_slice() else { return None };
+        if first.is_removed_block() && second.is_added_block() {
+            Some([first.name, second.name])
+        } else if first.is_added_block() && second.is_removed_block() {
+            Some([second.name, first.name])
+        } else {
+            None
         }
     }
 
-    fn differences(self) -> Vec<Self> {
-        let children = self.children();
+    fn is_removed_block(&self) -> bool {
+        matches!(self.values, [Some(Value::Object(_)), None])
+    }
+
+    fn is_added_block(&self) -> bool {
+        matches!(self.values, [None, Some(Value::Object(_))])
+    }
+
+    fn innermost_differences(self) -> Vec<Self> {
+        let children = self.differing_children();
         if children.is_empty() || self.replaced_block().is_some() {
             return vec![self];
         }
-        children.into_iter().flat_map(Self::differences).collect()
+        children.into_iter().flat_map(Self::innermost_differences).collect()
     }
 
-    /// Those that differ.
-    fn children(&self) -> Vec<Self> {
+    /// Returns the entries or items that differ. Empty if the field is compared as a whole.
+    fn differing_children(&self) -> Vec<Self> {
         let mut children = match self.values {
             [Some(Value::Object(old)), Some(Value::Object(new))] => {
                 let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
@@ -59,73 +76,92 @@ impl<'v> Field<'v> {
             [Some(Value::Array(old)), Some(Value::Array(new))] => self.items(old, new),
             _ => Vec::new(),
         };
-        children.retain(|child| child.values[0] != child.values[1]);
+        children.retain(|child| child.values[BASE] != child.values[CHANGE]);
         children
     }
 
+    /// Returns the entry of this mapping with the given key.
     fn entry(&self, key: &'v str) -> Self {
+        let path =
+            if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) };
         Self {
-            path: if self.path.is_empty() {
-                key.to_owned()
-            } else {
-                format!("{}.{key}", self.path)
-            },
+            path,
             name: if key == "value" { self.name } else { key },
-            pointers: self.pointers.each_ref().map(|above| pointer::join(above, key)),
+            pointers: self.pointers.each_ref().map(|parent| pointer::join(parent, key)),
             values: self.values.map(|value| value?.get(key)),
         }
     }
 
-    fn items(&self, old: &'v [Value], new: &'v [Value]) -> Vec<Self> {
-        // One word of a command line says little.
+    /// Returns the items of this list, if all of them are mappings.
+    fn items(&self, old: &[Value], new: &[Value]) -> Vec<Self> {
+        // Other lists are compared as a whole: one word of a command line says little.
         if !old.iter().chain(new).all(Value::is_object) {
             return Vec::new();
         }
-
-        let mut open: Vec<usize> = (0..new.len()).collect();
-        let mut partners: Vec<Option<usize>> = vec![None; old.len()];
-        let is_equal = |one: usize, other: usize| old[one] == new[other];
-        let has_same_name = |one: usize, other: usize| name_of(&old[one]) == name_of(&new[other]);
-        let is_renamed = |one: usize, other: usize| one == other && old.len() == new.len();
-        let likenesses: [&dyn Fn(usize, usize) -> bool; 3] =
-            [&is_equal, &has_same_name, &is_renamed];
-        for is_alike in likenesses {
-            for (one, partner) in
-                partners.iter_mut().enumerate().filter(|(_, partner)| partner.is_none())
-            {
-                *partner = open
-                    .iter()
-                    .position(|other| is_alike(one, *other))
-                    .map(|position| open.remove(position));
-            }
-        }
-
-        let known = partners.into_iter().enumerate().map(|(one, partner)| [Some(one), partner]);
-        known
-            .chain(open.into_iter().map(|added| [None, Some(added)]))
-            .map(|positions| self.item(positions))
-            .collect()
+        match_items(old, new).into_iter().map(|positions| self.item(positions)).collect()
     }
 
+    /// Returns the item of this list that has these positions in the two versions.
     fn item(&self, positions: [Option<usize>; 2]) -> Self {
-        let values = [0, 1].map(|side| self.values[side]?.get(positions[side]?));
-        let position = positions[0].or(positions[1]).unwrap_or_default();
-        let name = values[0].or(values[1]).and_then(name_of);
+        let values = [BASE, CHANGE].map(|side| self.values[side]?.get(positions[side]?));
+        let any_position = positions[BASE].or(positions[CHANGE]).unwrap_or_default();
+        let name = values[BASE].or(values[CHANGE]).and_then(name_of);
+        let label = name.map_or_else(|| any_position.to_string(), str::to_owned);
+
+        let pointers = [BASE, CHANGE].map(|side| {
+            let position = positions[side].unwrap_or(any_position);
+            format!("{}/{position}", self.pointers[side])
+        });
         Self {
-            path: format!(
-                "{}[{}]",
-                self.path,
-                name.map_or_else(|| position.to_string(), str::to_owned)
-            ),
+            path: format!("{}[{label}]", self.path),
             name: name.unwrap_or(self.name),
-            pointers: [0, 1].map(|side| {
-                format!("{}/{}", self.pointers[side], positions[side].unwrap_or(position))
-            }),
+            pointers,
             values,
         }
     }
 }
 
+/// A reason to take an old and a new item of a list for the same one.
+#[derive(Clone, Copy)]
+enum ItemMatch {
+    Equal,
+    SameName,
+    /// The item was renamed in a list whose length stays the same.
+    SamePosition,
+}
+
+impl ItemMatch {
+    fn holds(self, old: &[Value], old_index: usize, new: &[Value], new_index: usize) -> bool {
+        match self {
+            Self::Equal => old[old_index] == new[new_index],
+            Self::SameName => name_of(&old[old_index]) == name_of(&new[new_index]),
+            Self::SamePosition => old_index == new_index && old.len() == new.len(),
+        }
+    }
+}
+
+/// Returns the old and the new position of each item: first the old items in their order, then the
+/// added ones.
+fn match_items(old: &[Value], new: &[Value]) -> Vec<[Option<usize>; 2]> {
+    let mut unmatched: Vec<usize> = (0..new.len()).collect();
+    let mut partners: Vec<Option<usize>> = vec![None; old.len()];
+    for reason in [ItemMatch::Equal, ItemMatch::SameName, ItemMatch::SamePosition] {
+        for (old_index, partner) in partners.iter_mut().enumerate() {
+            if partner.is_some() {
+                continue;
+            }
+            let is_match = |new_index: &usize| reason.holds(old, old_index, new, *new_index);
+            if let Some(position) = unmatched.iter().position(is_match) {
+                *partner = Some(unmatched.remove(position));
+            }
+        }
+    }
+
+    let old_items = partners.into_iter().enumerate().map(|(index, partner)| [Some(index), partner]);
+    let added_items = unmatched.into_iter().map(|index| [None, Some(index)]);
+    old_items.chain(added_items).collect()
+}
+
 fn name_of(item: &Value) -> Option<&str> {
-    NAMES.iter().find_map(|field| item[field].as_str())
+    NAME_FIELDS.iter().find_map(|field| item[field].as_str())
 }

@@ -1,10 +1,13 @@
 //! Says in a few lines what a change edits, each edit once.
+//!
+//! The report begins with these lines. An edit that several deployments share, as overlays do, gets
+//! one line that lists them all.
 
 mod fields;
 mod objects;
 mod text;
 
-use super::{set::Set, side::Side, state::State};
+use super::{set::Set, side::Side, state::State, version::CHANGE};
 use crate::{
     base::redact::Redactor,
     manifest::{Index, ManifestSet, Object},
@@ -15,37 +18,42 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Lines for the same deployments.
-const MOST: usize = 6;
+/// The maximum number of lines for the same list of deployments.
+const MAX_LINES_PER_GROUP: usize = 6;
+/// A longer list of names is shortened to its first name and a count.
+const MAX_LISTED_NAMES: usize = 3;
+/// The text for a deployment that differs although its objects are equal.
 const NO_EDIT: &str = "the same objects, with other clients, upgrade steps, guarantees or \
                        settings of the config file";
 
-/// One edit, and all that have it.
+/// One edit, with all objects, files and deployments that have it.
 #[derive(Default)]
-struct Line {
+struct SummaryLine {
     edit: ObjectEdit,
     subjects: Vec<String>,
     files: Vec<String>,
     deployments: Vec<String>,
+    /// Whether the edit was found in a system, and in no plain deployment.
     is_of_system: bool,
 }
 
-/// The lines that reports begin with.
+/// Returns the lines of the summary for these sets.
 pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Vec<String> {
     let mut sets: Vec<&Set> = sets.iter().filter(|set| set.has_other_content()).collect();
     if sets.is_empty() {
         return Vec::new();
     }
 
+    // Plain deployments come first, systems last.
     sets.sort_by_key(|set| set.has_guarantees());
-    let redactor = redactor(sides, &sets);
+    let redactor = redactor_for(sides, &sets);
     let mut lines = Vec::new();
     for set in &sets {
         let changed: Vec<&PathBuf> =
             set.sources.iter().filter(|file| is_changed(sides, file)).collect();
-        for edit in edits(set, &redactor) {
+        for edit in edits_of_set(set, &redactor) {
             let file = edited_file(sides, &edit, &changed);
-            add(&mut lines, set, edit, file);
+            add_edit(&mut lines, set, edit, file);
         }
     }
 
@@ -53,76 +61,77 @@ pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Vec<String> {
     if lines.iter().any(|line| line.is_of_system) {
         lines.retain(|line| line.edit.text != NO_EDIT);
     }
-    shortened(&lines)
+    format_lines(&lines)
 }
 
-fn redactor(sides: &[Side<'_>; 2], sets: &[&Set]) -> Redactor {
+/// Returns a redactor that knows the secrets of these sets in both versions.
+fn redactor_for(sides: &[Side<'_>; 2], sets: &[&Set]) -> Redactor {
     let redactor = Redactor::default();
     for side in sides {
-        side.releases().for_each(|(_, releases)| releases.teach_secrets(&redactor));
-        let mut given = side.listing.charts.as_ref().clone();
+        for (_, releases) in side.releases() {
+            releases.teach_secrets(&redactor);
+        }
+
+        let mut chart_options = side.listing.charts.as_ref().clone();
         for state in sets.iter().flat_map(|set| &set.states[side.version.side]) {
             let objects =
                 if state.has_guarantees { state.rendered.set.as_ref() } else { &state.running };
             objects.teach_secrets_under(&redactor, side.version.root());
             state.rendered.subject.teach_secrets(&redactor);
-            given.values.extend(state.values.clone());
+            chart_options.values.extend(state.values.clone());
         }
-        given.teach_secrets(&redactor, side.version.root());
+        chart_options.teach_secrets(&redactor, side.version.root());
     }
     redactor
 }
 
-fn edits(set: &Set, redactor: &Redactor) -> Vec<ObjectEdit> {
+fn edits_of_set(set: &Set, redactor: &Redactor) -> Vec<ObjectEdit> {
     let edits = match &set.states {
         [Some(old), Some(new)] => {
-            objects::edits(compared(old, new), compared(new, old), &new.redis, redactor)
+            let old_objects = objects_to_compare(old, new);
+            let new_objects = objects_to_compare(new, old);
+            objects::edits(old_objects, new_objects, &new.redis, redactor)
         }
         // A system may be declared for manifests that stay as they are.
         _ if set.rules.is_some() => Vec::new(),
-        [Some(old), None] => servers(
-            old,
-            if set.gaps[1].is_empty() {
-                "removed"
-            } else {
-                "no longer rendered; see what was not tested"
-            },
-        ),
-        [None, new] => new.iter().flat_map(|new| servers(new, "added")).collect(),
+        [Some(old), None] if set.gaps[CHANGE].is_empty() => edit_for_each_redis(old, "removed"),
+        [Some(old), None] => {
+            edit_for_each_redis(old, "no longer rendered; see what was not tested")
+        }
+        [None, Some(new)] => edit_for_each_redis(new, "added"),
+        [None, None] => Vec::new(),
     };
+
     if edits.is_empty() && !set.has_guarantees() {
         return vec![ObjectEdit { text: NO_EDIT.into(), ..ObjectEdit::default() }];
     }
     edits
 }
 
-fn servers(state: &State, what: &str) -> Vec<ObjectEdit> {
-    let objects = state
-        .needed
-        .objects
-        .iter()
-        .filter(|object| state.redis.contains(&object.key().to_string()));
-    objects
-        .map(|object| ObjectEdit {
-            subject: object.subject(),
-            text: format!(" is {what}"),
-            ..ObjectEdit::default()
-        })
-        .collect()
+/// Returns the edit "WORKLOAD is `outcome`" for each Redis of a deployment.
+fn edit_for_each_redis(state: &State, outcome: &str) -> Vec<ObjectEdit> {
+    let mut edits = Vec::new();
+    for object in &state.needed.objects {
+        if state.redis.contains(&object.key().to_string()) {
+            let text = format!(" is {outcome}");
+            edits.push(ObjectEdit { subject: object.subject(), text, ..ObjectEdit::default() });
+        }
+    }
+    edits
 }
 
-/// What Redis needs in this version, and what else this version has of that which it needs in the
-/// other. Guarantees may read any object.
-fn compared(own: &State, other: &State) -> ManifestSet {
-    if own.has_guarantees {
-        return own.rendered.set.as_ref().clone();
+/// Returns the objects of the version `state` that Redis needs in either version.
+fn objects_to_compare(state: &State, other: &State) -> ManifestSet {
+    // Guarantees may read any object.
+    if state.has_guarantees {
+        return state.rendered.set.as_ref().clone();
     }
 
-    let mut set = own.needed.clone();
-    let all = Index::of(&own.rendered.set);
-    let only_other =
-        other.needed.objects.iter().map(Object::key).filter(|key| own.needed.get(key).is_none());
-    set.objects.extend(only_other.filter_map(|key| all.get(&key).cloned()));
+    let mut set = state.needed.clone();
+    let index = Index::of(&state.rendered.set);
+    let needed_only_by_other =
+        other.needed.objects.iter().map(Object::key).filter(|key| state.needed.get(key).is_none());
+    set.objects.extend(needed_only_by_other.filter_map(|key| index.get(&key).cloned()));
     set
 }
 
@@ -131,24 +140,32 @@ fn is_changed(sides: &[Side<'_>; 2], file: &Path) -> bool {
     old != new
 }
 
-/// The changed file that has the field, or else the only changed one, such as the values of a
-/// chart.
+/// Returns the file to name for an edit: the only changed one, such as the values of a chart, or
+/// else the changed file that has the field.
 fn edited_file(sides: &[Side<'_>; 2], edit: &ObjectEdit, changed: &[&PathBuf]) -> Option<PathBuf> {
-    let mut files = sides
+    if let [only] = changed
+        && edit.origin.is_some()
+    {
+        return Some((*only).clone());
+    }
+
+    sides
         .iter()
         .zip(&edit.places)
-        .filter_map(|(side, place)| side.version.in_repository(&place.as_ref()?.file));
-    match changed {
-        [only] if edit.origin.is_some() => Some((*only).clone()),
-        _ => files.rfind(|file| changed.contains(&file)),
-    }
+        .filter_map(|(side, place)| side.version.in_repository(&place.as_ref()?.file))
+        .rfind(|file| changed.contains(&file))
 }
 
-fn add(lines: &mut Vec<Line>, set: &Set, edit: ObjectEdit, file: Option<PathBuf>) {
+/// Adds an edit of a set to the line that has the same edit, or else to a new line.
+fn add_edit(lines: &mut Vec<SummaryLine>, set: &Set, edit: ObjectEdit, file: Option<PathBuf>) {
     let subject = edit.subject.clone();
     let position = lines.iter().position(|line| line.edit.is_same(&edit)).unwrap_or(lines.len());
     if position == lines.len() {
-        lines.push(Line { edit, is_of_system: set.has_guarantees(), ..Line::default() });
+        lines.push(SummaryLine {
+            edit,
+            is_of_system: set.has_guarantees(),
+            ..SummaryLine::default()
+        });
     }
 
     let line = &mut lines[position];
@@ -158,12 +175,17 @@ fn add(lines: &mut Vec<Line>, set: &Set, edit: ObjectEdit, file: Option<PathBuf>
     }
     // The manifests of a system are among the deployments too.
     if line.is_of_system == set.has_guarantees() {
-        let switches = set.states[1].iter().flat_map(|state| &state.switches);
-        push_new(
-            &mut line.deployments,
-            switches.fold(set.name.clone(), |name, switch| format!("{name} --set={switch}")),
-        );
+        push_new(&mut line.deployments, name_with_switches(set));
     }
+}
+
+/// Returns the name of a set, followed by the `--set` arguments if it is a variant of a chart.
+fn name_with_switches(set: &Set) -> String {
+    let mut name = set.name.clone();
+    for switch in set.states[CHANGE].iter().flat_map(|state| &state.switches) {
+        name = format!("{name} --set={switch}");
+    }
+    name
 }
 
 fn push_new(names: &mut Vec<String>, name: String) {
@@ -172,37 +194,41 @@ fn push_new(names: &mut Vec<String>, name: String) {
     }
 }
 
-fn shortened(lines: &[Line]) -> Vec<String> {
-    let mut shown = Vec::new();
-    let mut open: Vec<&Line> = lines.iter().collect();
-    while let Some(&first) = open.first() {
-        let group: Vec<&Line> =
-            open.iter().copied().filter(|line| line.deployments == first.deployments).collect();
-        open.retain(|line| line.deployments != first.deployments);
+/// Formats the lines in groups with the same deployments, and cuts long groups off.
+fn format_lines(lines: &[SummaryLine]) -> Vec<String> {
+    let mut texts = Vec::new();
+    let mut remaining: Vec<&SummaryLine> = lines.iter().collect();
+    while let Some(&first) = remaining.first() {
+        let (group, others): (Vec<&SummaryLine>, Vec<&SummaryLine>) =
+            remaining.into_iter().partition(|line| line.deployments == first.deployments);
+        remaining = others;
 
-        let deployments = listed(&first.deployments);
-        let count = if group.len() > MOST { MOST - 1 } else { group.len() };
-        for Line { edit, subjects, files, .. } in &group[..count] {
-            let files =
-                if files.is_empty() { String::new() } else { format!("{}; ", listed(files)) };
-            shown.push(
-                format!("{}{} ({files}in {deployments})", listed(subjects), edit.text)
-                    .replace('\n', " "),
-            );
+        let deployments = list_names(&first.deployments);
+        let shown =
+            if group.len() > MAX_LINES_PER_GROUP { MAX_LINES_PER_GROUP - 1 } else { group.len() };
+        for line in &group[..shown] {
+            texts.push(format_line(line, &deployments));
         }
-        if count < group.len() {
-            shown.push(
-                format!("and {} more differences (in {deployments})", group.len() - count)
-                    .replace('\n', " "),
-            );
+        if shown < group.len() {
+            texts.push(format!("and {} more differences (in {deployments})", group.len() - shown));
         }
     }
-    shown
+    texts.iter().map(|text| text.replace('\n', " ")).collect()
 }
 
-fn listed(names: &[String]) -> String {
-    match names {
-        [first, others @ ..] if others.len() > 2 => format!("{first} and {} more", others.len()),
-        _ => names.join(", "),
+fn format_line(line: &SummaryLine, deployments: &str) -> String {
+    let files = if line.files.is_empty() {
+        String::new()
+    } else {
+        format!("{}; ", list_names(&line.files))
+    };
+    format!("{}{} ({files}in {deployments})", list_names(&line.subjects), line.edit.text)
+}
+
+fn list_names(names: &[String]) -> String {
+    if names.len() > MAX_LISTED_NAMES {
+        format!("{} and {} more", names[0], names.len() - 1)
+    } else {
+        names.join(", ")
     }
 }

@@ -1,9 +1,12 @@
-//! Describes the edits between two sets of objects, without secrets and without what a tool derives
-//! from an edit.
+//! Describes the edits between two sets of objects, for the summary.
+//!
+//! It shows no secrets, and leaves out the differences that a tool derives from an edit, such as
+//! checksums and generated names.
 
 use super::{fields::Field, text};
 use crate::{
     base::redact::{Redactor, is_switch, names::resembles},
+    compare::gate::version::{BASE, CHANGE},
     manifest::{
         Index, ManifestSet, Object, ObjectKey, Place,
         compose::{BOUND_PATH, CONTAINER_LAYER},
@@ -12,10 +15,16 @@ use crate::{
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The ten characters of kustomize's suffix are among these.
+/// The length of the hash that kustomize appends to a generated name.
+const HASH_LENGTH: usize = 10;
+/// The characters of that hash.
 const HASH_LETTERS: &str = "2456789bcdfghkmt";
-/// A part of a pointer, and the field of a Compose service that it comes from. The first match
-/// counts.
+/// The longest number in a value that counts as an amount, and so as no secret.
+const MAX_AMOUNT_DIGITS: usize = 6;
+/// The longest unit of such an amount.
+const MAX_UNIT_LENGTH: usize = 2;
+/// Parts of JSON pointers, each with the field of a Compose service that it comes from. The first
+/// match counts.
 const COMPOSE_FIELDS: [(&str, &str); 14] = [
     ("/initContainers", "volumes"),
     ("/volume", "volumes"),
@@ -33,25 +42,35 @@ const COMPOSE_FIELDS: [(&str, &str); 14] = [
     ("/command", "entrypoint"),
 ];
 
+/// One edit of one object, in words.
 #[derive(Default)]
 pub(super) struct ObjectEdit {
+    /// The name of the object, such as `Pod default/a`.
     pub(super) subject: String,
-    /// What follows the subject: `: replicas: 1 → 2`.
+    /// The text that follows the subject, such as `: replicas: 1 → 2`.
     pub(super) text: String,
     /// The kind of the object and where it is written. Overlays may give it other names.
     pub(super) origin: Option<(String, Place)>,
-    /// Of the field, in each version that has it.
+    /// The place of the edited field, in each version that has the field.
     pub(super) places: [Option<Place>; 2],
 }
 
 impl ObjectEdit {
+    /// Whether both are the same edit, perhaps as two overlays show it.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let has_same_origin = self.origin.is_some() && self.origin == other.origin;
         self.text == other.text && (self.subject == other.subject || has_same_origin)
     }
 }
 
-/// Those of the `redis` workloads come first, labels and annotations last.
+/// The sort key of an edit: edits of `redis` workloads come first, labels and annotations last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct EditRank {
+    is_of_metadata: bool,
+    is_outside_redis: bool,
+}
+
+/// Describes each difference between the objects, in the order of [`EditRank`].
 pub(super) fn edits(
     old: ManifestSet,
     new: ManifestSet,
@@ -59,30 +78,26 @@ pub(super) fn edits(
     redactor: &Redactor,
 ) -> Vec<ObjectEdit> {
     let is_of_compose = new.objects.iter().any(Object::is_of_compose);
-    let of_lives = life_edits(&old, &new);
+    let of_compose_only = compose_only_edits(&old, &new);
+
     let sets = [old, new].map(without_name_hashes);
     let indexes = sets.each_ref().map(Index::of);
-    let mut keys: BTreeSet<ObjectKey> =
-        sets.iter().flat_map(|set| &set.objects).map(Object::key).collect();
-    keys.retain(|key| {
-        indexes[0].get(key).map(|old| &old.json) != indexes[1].get(key).map(|new| &new.json)
-    });
+    let keys = differing_keys(&indexes);
     let explains_checksums = keys.iter().any(|key| holds_entries(&key.kind));
 
     let mut ranked = Vec::new();
     for key in &keys {
         let objects = indexes.each_ref().map(|index| index.get(key));
-        let Some(object) = objects[1].or(objects[0]) else { continue };
-        let Some(subject) = subject(object, is_of_compose) else { continue };
+        let Some(object) = objects[CHANGE].or(objects[BASE]) else { continue };
+        let Some(subject) = subject_of(object, is_of_compose) else { continue };
+
         for field in written_fields(objects, explains_checksums) {
-            let rank =
-                (field.pointers[1].contains("/metadata/"), !redis.contains(&key.to_string()));
+            let rank = EditRank {
+                is_of_metadata: field.pointers[CHANGE].contains("/metadata/"),
+                is_outside_redis: !redis.contains(&key.to_string()),
+            };
             for text in describe(object, &field, is_of_compose, redactor) {
-                let places = [0, 1].map(|side| {
-                    field.values[side]
-                        .and(objects[side])
-                        .map(|one| one.place_of(&field.pointers[side]))
-                });
+                let places = [BASE, CHANGE].map(|side| place_of_field(&field, objects[side], side));
                 let origin = Some((key.kind.clone(), object.place.clone()));
                 ranked.push((rank, ObjectEdit { subject: subject.clone(), text, origin, places }));
             }
@@ -90,18 +105,31 @@ pub(super) fn edits(
     }
 
     ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().map(|(_, edit)| edit).chain(of_lives).collect()
+    ranked.into_iter().map(|(_, edit)| edit).chain(of_compose_only).collect()
 }
 
-/// The edits of the keys of Compose services that no field of an object has.
-fn life_edits(old: &ManifestSet, new: &ManifestSet) -> Vec<ObjectEdit> {
+/// Returns the keys of the objects that are added, removed or edited.
+fn differing_keys([old, new]: &[Index<'_>; 2]) -> BTreeSet<ObjectKey> {
+    let keys = old.all.objects.iter().chain(&new.all.objects).map(Object::key);
+    keys.filter(|key| old.get(key).map(|old| &old.json) != new.get(key).map(|new| &new.json))
+        .collect()
+}
+
+/// Returns where a field is written in one version, or `None` if that version lacks it.
+fn place_of_field(field: &Field<'_>, object: Option<&Object>, side: usize) -> Option<Place> {
+    match (object, field.values[side]) {
+        (Some(object), Some(_)) => Some(object.place_of(&field.pointers[side])),
+        _ => None,
+    }
+}
+
+/// Returns the edits of those keys of Compose services that have no field in a Kubernetes object.
+fn compose_only_edits(old: &ManifestSet, new: &ManifestSet) -> Vec<ObjectEdit> {
     let mut edits = Vec::new();
     for service in new.objects.iter().filter(|object| object.is_of_compose()) {
-        let (Some(before), Some(after)) =
-            (old.get(&service.key()).and_then(Object::life), service.life())
-        else {
-            continue;
-        };
+        let Some(before) = old.get(&service.key()).and_then(Object::life) else { continue };
+        let Some(after) = service.life() else { continue };
+
         let keys = [
             ("restart", before.restart != after.restart),
             ("depends_on", before.depends_on != after.depends_on),
@@ -127,40 +155,48 @@ fn holds_entries(kind: &str) -> bool {
 /// wrote.
 fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
     let mut taken: BTreeSet<ObjectKey> = set.objects.iter().map(Object::key).collect();
-    let mut names = BTreeMap::new();
+    let mut written_names = BTreeMap::new();
     for object in set.objects.iter().filter(|object| holds_entries(object.kind())) {
         let Some((stem, suffix)) = object.name().rsplit_once('-') else { continue };
-        let is_hash =
-            suffix.len() == 10 && suffix.chars().all(|letter| HASH_LETTERS.contains(letter));
+        let is_hash = suffix.len() == HASH_LENGTH
+            && suffix.chars().all(|letter| HASH_LETTERS.contains(letter));
         if is_hash && taken.insert(ObjectKey { name: stem.to_owned(), ..object.key() }) {
-            names.insert(object.name().to_owned(), stem.to_owned());
+            written_names.insert(object.name().to_owned(), stem.to_owned());
         }
     }
 
-    let mut open: Vec<&mut Value> = set.objects.iter_mut().map(|object| &mut object.json).collect();
-    while let Some(value) = open.pop() {
+    let mut pending: Vec<&mut Value> =
+        set.objects.iter_mut().map(|object| &mut object.json).collect();
+    while let Some(value) = pending.pop() {
         match value {
-            Value::String(name) if names.contains_key(name) => *name = names[name].clone(),
-            Value::Array(items) => open.extend(items),
-            Value::Object(fields) => open.extend(fields.values_mut()),
+            Value::String(name) if written_names.contains_key(name) => {
+                *name = written_names[name].clone();
+            }
+            Value::Array(items) => pending.extend(items),
+            Value::Object(fields) => pending.extend(fields.values_mut()),
             _ => {}
         }
     }
     set
 }
 
-/// `None` for an object that stands for nothing in a Compose file.
-fn subject(object: &Object, is_of_compose: bool) -> Option<String> {
+/// Returns the name under which the summary shows an object. Returns `None` for an object of a
+/// Compose project that stands for nothing in its file.
+fn subject_of(object: &Object, is_of_compose: bool) -> Option<String> {
+    if !is_of_compose || object.is_of_compose() {
+        return Some(object.subject());
+    }
     match object.kind() {
-        _ if !is_of_compose || object.is_of_compose() => Some(object.subject()),
         "PersistentVolumeClaim" => Some(format!("volume {}", object.written_name())),
         "ConfigMap" | "Secret" => Some("a mounted file".into()),
         _ => None,
     }
 }
 
-/// The differences that an author made. An object that only one version has is one field without a
-/// path.
+/// Returns the differences that an author made. An object that only one version has is one field
+/// without a path.
+///
+/// If `explains_checksums`, a ConfigMap or Secret is edited too, so changed checksums are left out.
 fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Vec<Field<'_>> {
     let mut fields = match objects {
         [Some(old), Some(new)] => Field::differing(&old.json, &new.json),
@@ -182,6 +218,8 @@ fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Ve
     fields
 }
 
+/// Returns the texts that follow the subject for one differing field. An edited file may give
+/// several.
 fn describe(
     object: &Object,
     field: &Field<'_>,
@@ -197,31 +235,47 @@ fn describe(
         return vec![format!(" {verb}")];
     }
 
-    let at = &field.pointers[1];
-    let of_compose = COMPOSE_FIELDS
-        .iter()
-        .find(|(part, _)| object.is_of_compose() && at.contains(*part))
-        .map(|(_, name)| *name);
-    let name = match of_compose {
+    let pointer = &field.pointers[CHANGE];
+    let name = match compose_field(object, pointer) {
         Some(name @ ("image" | "command" | "entrypoint")) => name.to_owned(),
         Some(name) => return vec![format!(": {name} changed")],
-        None if is_of_compose && !at.starts_with("/data/") => return vec![" is changed".into()],
+        None if is_of_compose && !pointer.starts_with("/data/") => {
+            return vec![" is changed".into()];
+        }
         None => redactor.text(short_path(&field.path)),
     };
 
-    let edits = match (field.replaced_block(), field.values.map(|value| words(value?))) {
-        (Some([old, new]), _) => vec![format!("{old} → {new}")],
-        (_, [Some(old), Some(new)]) if !may_be_secret(object, field) => {
-            text::edits(&redactor.source(&old), &redactor.source(&new))
-        }
-        _ => Vec::new(),
-    };
+    let edits = describe_values(object, field, redactor);
     if edits.is_empty() {
         return vec![format!(": {name} {verb}")];
     }
     edits.iter().map(|edit| format!(": {name}: {edit}")).collect()
 }
 
+/// Returns the field of a Compose service that a pointer into its object comes from.
+fn compose_field(object: &Object, pointer: &str) -> Option<&'static str> {
+    if !object.is_of_compose() {
+        return None;
+    }
+    COMPOSE_FIELDS.iter().find(|(part, _)| pointer.contains(*part)).map(|(_, name)| *name)
+}
+
+/// Shows the old and the new value as `old → new`. Empty if they cannot or must not be shown.
+fn describe_values(object: &Object, field: &Field<'_>, redactor: &Redactor) -> Vec<String> {
+    if let Some([old, new]) = field.replaced_block() {
+        return vec![format!("{old} → {new}")];
+    }
+
+    let [Some(old), Some(new)] = field.values.map(|value| as_text(value?)) else {
+        return Vec::new();
+    };
+    if may_be_secret(object, field) {
+        return Vec::new();
+    }
+    text::edits(&redactor.source(&old), &redactor.source(&new))
+}
+
+/// Strips the prefix that most fields share off a path.
 fn short_path(path: &str) -> &str {
     let prefixes =
         ["spec.jobTemplate.spec.template.spec.", "spec.template.spec.", "spec.", "data."];
@@ -229,35 +283,37 @@ fn short_path(path: &str) -> &str {
 }
 
 fn may_be_secret(object: &Object, field: &Field<'_>) -> bool {
-    let at = &field.pointers[1];
-    let is_opaque = at.contains("/annotations") || at.starts_with("/binaryData");
+    let pointer = &field.pointers[CHANGE];
+    let is_opaque = pointer.contains("/annotations") || pointer.starts_with("/binaryData");
     if object.kind().contains("Secret") || is_opaque || resembles(field.name) {
         return true;
     }
 
     // Any variable may hold a secret, whatever its name is.
-    let is_variable =
-        at.contains("/env") || at.starts_with("/data/") && !field.name.contains(char::is_lowercase);
-    is_variable
-        && !field
-            .values
-            .into_iter()
-            .flatten()
-            .filter_map(words)
-            .all(|value| is_switch(&value) || is_amount(&value))
+    let is_upper_case_entry =
+        pointer.starts_with("/data/") && !field.name.contains(char::is_lowercase);
+    let is_variable = pointer.contains("/env") || is_upper_case_entry;
+    let mut values = field.values.into_iter().flatten().filter_map(as_text);
+    is_variable && !values.all(|value| is_switch(&value) || is_amount(&value))
 }
 
-/// `3`, `200h` or `64mb`.
+/// Whether the text is a short number with an optional unit, such as `3`, `200h` or `64mb`.
 fn is_amount(text: &str) -> bool {
     let number = text.trim_end_matches(char::is_alphabetic);
-    number.len() <= 6 && number.parse::<u32>().is_ok() && text.len() <= number.len() + 2
+    let unit_length = text.len() - number.len();
+    number.len() <= MAX_AMOUNT_DIGITS
+        && number.parse::<u32>().is_ok()
+        && unit_length <= MAX_UNIT_LENGTH
 }
 
-/// A scalar, or a list of them.
-fn words(value: &Value) -> Option<String> {
+/// Formats a scalar, or a list of scalars. Returns `None` if the value is or contains a mapping.
+fn as_text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) if !text.is_empty() => Some(text.clone()),
-        Value::Array(items) => Some(items.iter().map(words).collect::<Option<Vec<_>>>()?.join(" ")),
+        Value::Array(items) => {
+            let words: Option<Vec<String>> = items.iter().map(as_text).collect();
+            Some(words?.join(" "))
+        }
         Value::Object(_) => None,
         scalar => Some(scalar.to_string()),
     }

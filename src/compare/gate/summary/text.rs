@@ -1,89 +1,106 @@
-//! Shows the edit of a value or of a file in a few words.
+//! Describes the edit of a value or of a file in a few words, such as `appendonly yes → no`.
 
-/// Characters of a value.
-const LONGEST: usize = 60;
+/// The number of characters after which a value is cut off.
+const MAX_CHARS: usize = 60;
 /// Files with more lines are not compared, because that takes quadratic time.
-const MOST_LINES: usize = 3_000;
+const MAX_LINES: usize = 3_000;
+/// The number of unchanged words that may be shown before an edit.
+const CONTEXT_WORDS: usize = 3;
 
-/// One entry for each edited line. None if only comments, indentation or the order of lines differ.
+/// Returns one description for each edited line. Empty if only comments, indentation or the order
+/// of lines differ.
 pub(super) fn edits(old: &str, new: &str) -> Vec<String> {
     let mut added = lines(new);
     let mut removed = lines(old);
-    if added.len().max(removed.len()) > MOST_LINES {
+    if added.len().max(removed.len()) > MAX_LINES {
         return Vec::new();
     }
 
-    removed.retain(|line| !take(&mut added, line));
+    // Drop the lines that both texts have.
+    removed.retain(|line| !remove_once(&mut added, line));
     if let ([old], [new]) = (removed.as_slice(), added.as_slice()) {
-        return vec![differing_words(old, new)];
+        return vec![describe_edit(old, new)];
     }
 
-    let mut replaced = Vec::new();
-    let mut others = Vec::new();
+    let mut replacements = Vec::new();
+    let mut removals = Vec::new();
     for old in &removed {
-        let alike = (0..added.len()).rev().max_by_key(|index| common_start(old, &added[*index]));
-        match alike.filter(|index| common_start(old, &added[*index]) > 0) {
-            Some(index) => replaced.push(differing_words(old, &added.remove(index))),
-            None => others.push(differing_words(old, &[])),
+        match most_similar(old, &added) {
+            Some(index) => replacements.push(describe_edit(old, &added.remove(index))),
+            None => removals.push(describe_edit(old, &[])),
         }
     }
-    replaced
-        .into_iter()
-        .chain(others)
-        .chain(added.iter().map(|new| differing_words(&[], new)))
-        .collect()
+    let additions = added.iter().map(|new| describe_edit(&[], new));
+    replacements.into_iter().chain(removals).chain(additions).collect()
 }
 
+/// Returns the words of each line, without blank lines and comments.
 fn lines(text: &str) -> Vec<Vec<&str>> {
     let lines =
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.split_whitespace().collect()).collect()
 }
 
-/// Removes the line once, and says whether it was there.
-fn take(lines: &mut Vec<Vec<&str>>, line: &[&str]) -> bool {
+/// Removes the first occurrence of a line. Returns whether there was one.
+fn remove_once(lines: &mut Vec<Vec<&str>>, line: &[&str]) -> bool {
     let Some(position) = lines.iter().position(|other| other == line) else { return false };
     lines.remove(position);
     true
 }
 
+/// Returns the index of the first line that shares the most leading words with `line`, or `None` if
+/// none begins with the same word.
+fn most_similar(line: &[&str], others: &[Vec<&str>]) -> Option<usize> {
+    let shared_words = |index: &usize| common_start(line, &others[*index]);
+    // Of several maxima, `max_by_key` returns the last.
+    let best = (0..others.len()).rev().max_by_key(shared_words)?;
+    if shared_words(&best) > 0 { Some(best) } else { None }
+}
+
+/// Counts the leading words that are equal.
 fn common_start(old: &[&str], new: &[&str]) -> usize {
     old.iter().zip(new).take_while(|(old, new)| old == new).count()
 }
 
-/// `--appendonly yes → no`: the words that differ, after the setting that they belong to.
-fn differing_words(old: &[&str], new: &[&str]) -> String {
+/// Counts the trailing words that are equal.
+fn common_end(old: &[&str], new: &[&str]) -> usize {
+    old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count()
+}
+
+/// Shows the words that differ, after the setting that they belong to: `--appendonly yes → no`.
+fn describe_edit(old: &[&str], new: &[&str]) -> String {
     let start = common_start(old, new);
-    let end = old[start..]
-        .iter()
-        .rev()
-        .zip(new[start..].iter().rev())
-        .take_while(|(old, new)| old == new)
-        .count();
-    let [before, after] = [old, new].map(|words| &words[start..words.len() - end]);
-    let is_whole_option =
-        [before, after].iter().all(|words| words.first().is_none_or(|word| word.starts_with("--")));
-    if start == 0 || is_whole_option {
+    let trailing = common_end(&old[start..], &new[start..]);
+    let old_end = old.len() - trailing;
+    let new_end = new.len() - trailing;
+    let before = &old[start..old_end];
+    let after = &new[start..new_end];
+    if start == 0 || (is_whole_option(before) && is_whole_option(after)) {
         return format!("{} → {}", shown(before), shown(after));
     }
 
-    let option = old[..start].iter().rposition(|word| word.starts_with("--")).unwrap_or(0);
-    let from = option.max(start.saturating_sub(3));
+    let last_option = old[..start].iter().rposition(|word| word.starts_with("--")).unwrap_or(0);
+    let context = last_option.max(start.saturating_sub(CONTEXT_WORDS));
     if before.is_empty() || after.is_empty() {
-        return format!(
-            "{} → {}",
-            shown(&old[from..old.len() - end]),
-            shown(&new[from..new.len() - end])
-        );
+        return format!("{} → {}", shown(&old[context..old_end]), shown(&new[context..new_end]));
     }
-    format!("{} {} → {}", shown(&old[from..start]), shown(before), shown(after))
+    format!("{} {} → {}", shown(&old[context..start]), shown(before), shown(after))
 }
 
+/// Whether the words need no context, because they are none or begin with an option.
+fn is_whole_option(words: &[&str]) -> bool {
+    words.first().is_none_or(|word| word.starts_with("--"))
+}
+
+/// Joins the words, and cuts a long text off.
 fn shown(words: &[&str]) -> String {
-    match words.join(" ") {
-        text if text.is_empty() => "nothing".to_owned(),
-        text if text.chars().count() > LONGEST => text.chars().take(LONGEST).chain(['…']).collect(),
-        text => text,
+    let text = words.join(" ");
+    if text.is_empty() {
+        "nothing".to_owned()
+    } else if text.chars().count() > MAX_CHARS {
+        text.chars().take(MAX_CHARS).chain(['…']).collect()
+    } else {
+        text
     }
 }
 

@@ -1,0 +1,222 @@
+//! Finds the clients in the repository that reach a Redis in the base, and no longer do after the
+//! change.
+
+use super::{
+    view::{Pair, View},
+    ways::{ComparedRedis, routes_to},
+};
+use crate::{
+    compare::gate::loss::Loss,
+    manifest::{
+        ObjectKey, Place,
+        applications::Connection,
+        roles::{Client, ServicePort},
+    },
+    survival::run::peers,
+    verdicts::finding::Severity,
+};
+use std::collections::BTreeSet;
+
+/// Returns the losses for the clients that move to other data or lose the address of this Redis.
+pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+    let mut losses = clients_that_leave(redis);
+    losses.extend(clients_without_address(redis));
+    losses.extend(clients_without_mention(redis));
+    losses
+}
+
+/// Returns a loss for each client that gets another Redis or database in the place of this one.
+fn clients_that_leave(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+    let to_same_data = new_connections_to_group(redis);
+
+    let mut losses = Vec::new();
+    for old in redis.old_connections().filter(|old| !is_for_cache(old)) {
+        for client in &old.clients {
+            let mut of_client = to_same_data.iter().filter(|new| has_client(new, client));
+            if of_client.any(|new| may_reach_same_database(old, new)) {
+                continue;
+            }
+            let Some(new) = added_connection(redis.pair, client) else { continue };
+
+            let target = match database_of(new) {
+                Some(number) if new.address == old.address => format!("database {number}"),
+                _ => new.address.clone(),
+            };
+            let cause = format!("{client} uses {target} after the change");
+            losses.extend(redis.data_left_behind(&cause, new.place.clone()));
+        }
+    }
+    losses
+}
+
+/// Returns the connections that reach this Redis or one of its peers after the change.
+fn new_connections_to_group(redis: &ComparedRedis<'_>) -> Vec<Connection> {
+    let view = &redis.pair.new;
+    let group = peers(&view.roles, redis.new);
+
+    let mut connections = Vec::new();
+    for other in &view.roles.redis {
+        if group.iter().any(|(server, _)| server.id == other.server.id) {
+            connections.extend(view.usage(other).connections);
+        }
+    }
+    connections
+}
+
+/// Returns the first connection that the change gives a client, to a new address or database.
+fn added_connection<'p>(pair: &'p Pair<'_>, client: &str) -> Option<&'p Connection> {
+    let old_connections = &pair.old.state.applications.connections;
+    let before: Vec<&Connection> =
+        old_connections.iter().filter(|old| has_client(old, client)).collect();
+
+    let new_connections = &pair.new.state.applications.connections;
+    new_connections
+        .iter()
+        .filter(|new| has_client(new, client))
+        .filter(|new| new.dial.is_some() || new.is_external)
+        .find(|new| !before.iter().any(|old| has_same_target(old, new)))
+}
+
+fn has_client(connection: &Connection, client: &str) -> bool {
+    connection.clients.iter().any(|name| name == client)
+}
+
+fn has_same_target(old: &Connection, new: &Connection) -> bool {
+    old.address == new.address && database_of(old) == database_of(new)
+}
+
+fn may_reach_same_database(old: &Connection, new: &Connection) -> bool {
+    !new.is_external && (database_of(new).is_none() || database_of(new) == database_of(old))
+}
+
+fn database_of(connection: &Connection) -> Option<u32> {
+    connection.dial.as_ref().map(|dial| dial.database)
+}
+
+/// Whether the name of the setting, such as `CACHE_URL`, suggests a cache.
+fn is_for_cache(connection: &Connection) -> bool {
+    connection.setting.to_lowercase().contains("cache")
+}
+
+/// Returns a warning for each client that stays, and whose settings no longer lead to any Redis of
+/// these files. No run has a connection to test for such a client.
+fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+    let new_workloads = redis.pair.new.state.rendered.set.workloads();
+    let subjects: BTreeSet<String> =
+        new_workloads.map(|workload| workload.object.subject()).collect();
+
+    let mut losses = Vec::new();
+    for old in redis.old_connections() {
+        let was_broken = old.fault.as_ref().is_some_and(|fault| !fault.kind.needs_event());
+        if was_broken {
+            continue;
+        }
+
+        let replacements = possible_replacements(redis, old);
+        for client in &old.clients {
+            let is_checked = subjects.contains(client) && !old.doubtful.contains(client);
+            if is_checked && !replacements.iter().any(|new| has_client(new, client)) {
+                let address = format!("{} ({})", old.address, old.setting);
+                losses.push(lost_address(redis, client, &address, &old.place));
+            }
+        }
+    }
+    losses
+}
+
+/// Returns the connections after the change that may take the place of the `old` one.
+fn possible_replacements<'r>(
+    redis: &'r ComparedRedis<'_>,
+    old: &Connection,
+) -> Vec<&'r Connection> {
+    // `clients_that_leave` reports an external address if data stays behind.
+    let is_external_reported = redis.severity_of_leaving().is_some() && !is_for_cache(old);
+    let before = &redis.pair.old.state.applications.connections;
+
+    let mut replacements = Vec::new();
+    for new in &redis.pair.new.state.applications.connections {
+        if new.is_external && !is_external_reported {
+            continue;
+        }
+        // A connection that the client had beside this one does not replace it.
+        if new.address == old.address || !before.iter().any(|known| is_same_setting(known, new)) {
+            replacements.push(new);
+        }
+    }
+    replacements
+}
+
+fn is_same_setting(old: &Connection, new: &Connection) -> bool {
+    old.clients == new.clients && old.setting == new.setting && old.address == new.address
+}
+
+/// Does the same as [`clients_without_address`] for the clients whose address is not a setting: it
+/// is in a script, or in a file of another format.
+fn clients_without_mention(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+    let Pair { old, new, .. } = redis.pair;
+    let old_routes = routes_to(old, redis.old);
+    let new_routes = routes_to(new, redis.new);
+    let closed_routes: Vec<&ServicePort> =
+        old_routes.iter().filter(|route| !has_service(&new_routes, &route.key)).collect();
+
+    let new_usage = new.usage(redis.new);
+    let new_connections = new_usage.connections.iter().filter(|new| new.dial.is_some());
+    let connections = redis.old_connections().chain(new_connections);
+    let with_setting: BTreeSet<&String> =
+        connections.flat_map(|connection| &connection.clients).collect();
+
+    let mut still_connected = BTreeSet::new();
+    for client in main_clients(new) {
+        if client.addresses.iter().any(|address| has_service(&new_routes, &address.service)) {
+            still_connected.insert(&client.id.workload);
+        }
+    }
+
+    let mut losses = Vec::new();
+    for client in main_clients(old) {
+        let workload = &client.id.workload;
+        if still_connected.contains(workload)
+            || has_stranded_command(redis, workload, &closed_routes)
+        {
+            continue;
+        }
+
+        let Some(object) = new.index.get(workload) else { continue };
+        let subject = object.subject();
+        let address =
+            client.addresses.iter().find(|address| has_service(&old_routes, &address.service));
+        if let Some(address) = address
+            && !with_setting.contains(&subject)
+        {
+            losses.push(lost_address(redis, &subject, &address.host, &address.place));
+        }
+    }
+    losses
+}
+
+fn has_service(routes: &[ServicePort], service: &ObjectKey) -> bool {
+    routes.iter().any(|route| route.key == *service)
+}
+
+/// Whether a command of the workload keeps the address of a closed route. The check of that route
+/// reports it, except in Compose.
+fn has_stranded_command(
+    redis: &ComparedRedis<'_>,
+    workload: &ObjectKey,
+    closed_routes: &[&ServicePort],
+) -> bool {
+    let mut calls = closed_routes.iter().filter_map(|route| redis.stranded_command(route));
+    !redis.pair.old.is_of_compose(redis.old) && calls.any(|call| call.workload == *workload)
+}
+
+/// Returns the clients without init containers, which often only wait for Redis.
+fn main_clients<'v>(view: &'v View<'_>) -> impl Iterator<Item = &'v Client> {
+    view.roles.clients.iter().filter(|client| !client.id.pointer.contains("/initContainers/"))
+}
+
+fn lost_address(redis: &ComparedRedis<'_>, client: &str, address: &str, place: &Place) -> Loss {
+    let text =
+        format!("{client} reached Redis at {address}, and its settings no longer lead there.");
+    let fix = "If it still needs this Redis, give it that address again.";
+    redis.loss(Severity::Warning, Some(place.clone()), text, fix)
+}

@@ -1,0 +1,152 @@
+//! Finds the changes of network policies that may shut clients out of a Redis.
+//!
+//! A plugin policy is a custom resource of a network plugin. No run enforces those, so a change
+//! that depends on one stays untested.
+
+use super::{peers::Admitted, view::View, ways::ComparedRedis};
+use crate::{
+    compare::gate::loss::Loss,
+    manifest::{
+        Object, json,
+        network_policy::{Direction, Pod, not_evaluated},
+        roles::Redis,
+    },
+    verdicts::finding::Severity,
+};
+use std::collections::BTreeSet;
+
+/// Returns at most one loss for the NetworkPolicies of a Redis, and one for plugin policies.
+pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+    let mut losses = Vec::new();
+    losses.extend(narrowed_policies(redis));
+    losses.extend(changed_plugin_policy(redis).or_else(|| client_left_to_plugin(redis)));
+    losses
+}
+
+/// Returns a loss if the NetworkPolicies shut out a source that they admitted before. A run tests
+/// only the clients in the repository.
+fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<Loss> {
+    let view = &redis.pair.new;
+    let before = admitted_sources(&redis.pair.old, redis.old)?;
+    let after = admitted_sources(view, redis.new)?;
+    if after.covers(&before) {
+        return None;
+    }
+
+    let workload = view.workload(&redis.new.server.id.workload)?;
+    let pod = Pod::of(&view.index, &workload);
+    let policy = *pod.policies(&view.index, Direction::Ingress).first()?;
+    let place = Some(policy.place_of("/spec/ingress"));
+    let key = policy.key();
+    let which = if before.covers(&after) { "fewer" } else { "other" };
+
+    if let Some(plugin_policy) = pod.plugin_policy(&view.index, Direction::Ingress) {
+        // In this case, no run tests the clients in the repository either.
+        let text = format!(
+            "{key} admits {which} clients than before, and {}.",
+            not_evaluated(plugin_policy)
+        );
+        let fix = "Check that one of these policies admits each client.";
+        return Some(redis.loss(Severity::Untested, place, text, fix));
+    }
+
+    let fix = "Admit each client of this Redis at its port.";
+    if after.is_empty() {
+        let text = format!("{key} isolates Redis, and no policy in these files admits a client.");
+        return Some(redis.loss(Severity::Untested, place, text, fix));
+    }
+
+    let text = format!(
+        "{key} admits {which} clients than before. Those outside these files may lose Redis."
+    );
+    Some(redis.loss(Severity::Warning, place, text, fix))
+}
+
+/// Returns a loss if the plugin policies that select the Redis change. No run shows which clients
+/// that shuts out.
+fn changed_plugin_policy(redis: &ComparedRedis<'_>) -> Option<Loss> {
+    let before = plugin_policies(&redis.pair.old, redis.old);
+    let after = plugin_policies(&redis.pair.new, redis.new);
+    if after.is_empty() && admitted_sources(&redis.pair.new, redis.new)?.anyone {
+        return None;
+    }
+
+    let policy = *after
+        .iter()
+        .chain(&before)
+        .find(|policy| !has_rules_of(&before, policy) || !has_rules_of(&after, policy))?;
+    let text = format!("The policies that select Redis change, and {}.", not_evaluated(policy));
+    let place = has_rules_of(&after, policy).then(|| policy.place_of("/spec"));
+    let fix = "Check that the policies admit each client, replica and Sentinel.";
+    Some(redis.loss(Severity::Untested, place, text, fix))
+}
+
+/// Returns a loss if the labels or policies of a client change so that a plugin policy decides
+/// whether it is admitted.
+fn client_left_to_plugin(redis: &ComparedRedis<'_>) -> Option<Loss> {
+    let old_connections = &redis.pair.old.state.applications.connections;
+    let undecided_before: BTreeSet<&String> = old_connections
+        .iter()
+        .filter(|old| old.plugin_policy.is_some())
+        .flat_map(|old| &old.clients)
+        .collect();
+
+    for connection in &redis.pair.new.state.applications.connections {
+        let Some(policy) = &connection.plugin_policy else { continue };
+        let mut clients = connection.clients.iter();
+        let Some(client) = clients.find(|client| !undecided_before.contains(*client)) else {
+            continue;
+        };
+
+        let text = format!(
+            "After the change, the files do not show that {} admits {client}.",
+            policy.title
+        );
+        let fix = "Check that the policy admits it.";
+        return Some(redis.loss(Severity::Untested, Some(policy.place.clone()), text, fix));
+    }
+    None
+}
+
+/// Returns the plugin policies that may select the pods of a Redis, in either direction.
+fn plugin_policies<'s>(view: &View<'s>, redis: &Redis) -> Vec<&'s Object> {
+    let Some(workload) = view.workload(&redis.server.id.workload) else { return Vec::new() };
+    let pod = Pod::of(&view.index, &workload);
+    Direction::BOTH
+        .into_iter()
+        .flat_map(|direction| pod.plugin_policies(&view.index, direction))
+        .collect()
+}
+
+/// Whether one of the `policies` has the same rules as this one.
+fn has_rules_of(policies: &[&Object], policy: &Object) -> bool {
+    policies.iter().any(|other| {
+        other.json["spec"] == policy.json["spec"] && other.json["specs"] == policy.json["specs"]
+    })
+}
+
+/// Returns the sources that the NetworkPolicies let connect to a port of this Redis. Returns `None`
+/// if the version lacks its workload.
+fn admitted_sources(view: &View<'_>, redis: &Redis) -> Option<Admitted> {
+    let server = &redis.server;
+    let workload = view.workload(&server.id.workload)?;
+    let pod = Pod::of(&view.index, &workload);
+    let policies = pod.policies(&view.index, Direction::Ingress);
+    let mut ports = vec![server.port];
+    ports.extend(server.tls.as_ref().map(|tls| tls.port));
+
+    let mut admitted = Admitted::default();
+    admitted.anyone = policies.is_empty();
+    for rule in policies.iter().flat_map(|policy| json::list(&policy.json, "/spec/ingress")) {
+        if !ports.iter().any(|port| pod.has_port_in(rule, *port)) {
+            continue;
+        }
+
+        let peers = json::list(rule, "/from");
+        admitted.anyone |= peers.is_empty();
+        for peer in peers {
+            admitted.add(peer, workload.object.namespace());
+        }
+    }
+    Some(admitted)
+}
