@@ -12,10 +12,10 @@ use crate::{
     base::{redact::Redactor, root::Root},
     config_file::Config,
     manifest::{
-        Index, ManifestError, ManifestSet, Object, Untested,
-        applications::Applications,
+        Index, ManifestError, ManifestSet, Object, Releases, Roles, Untested,
+        applications::{Applications, Usage},
         compose::{Development, Names, is_for_development},
-        inventory::{Candidate, Deployment, Inventory, Kind, OnBuildError, installers},
+        inventory::{Deployment, Inventory, Kind, OnBuildError, installers},
         normal, partly_unknown,
         roles::Redis,
         unknowable,
@@ -92,42 +92,54 @@ impl Check {
         self.reports.iter().try_for_each(ReportFile::check)?;
         let inventory =
             inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::RepairCopy)?;
-        let mut predicted =
-            Predicted { strict: self.strict, verbose: self.verbose, ..Predicted::default() };
-        let values =
-            self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
-        let paths = self.paths.iter().map(|path| path.display().to_string());
-        let words: Vec<String> =
-            paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
-        predicted.verify =
-            command_line(["verify"].into_iter().chain(words.iter().map(String::as_str)));
+
+        let empty_report = Predicted {
+            strict: self.strict,
+            verbose: self.verbose,
+            verify: self.verify_command(),
+            ..Predicted::default()
+        };
         // The terminal only counts the hints.
         let quotes_hints = self.format != "text" || !self.reports.is_empty();
-        let predicted = Checker { config: &config, quotes_hints, predicted, readers: Vec::new() }
-            .check_all(inventory)?;
+        let checker =
+            Checker { config: &config, quotes_hints, predicted: empty_report, readers: Vec::new() };
+        let predicted = checker.check_all(inventory)?;
+
         for format in PREDICTED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&predicted, &Style::of(&io::stdout(), arguments.color)))?;
         }
-        self.reports.iter().try_for_each(|report| report.write(&predicted))?;
+        for report in &self.reports {
+            report.write(&predicted)?;
+        }
         Ok(predicted.exit().exit)
+    }
+
+    /// Returns the `verify` command that tests the same manifests.
+    fn verify_command(&self) -> String {
+        let mut words = vec!["verify".to_owned()];
+        words.extend(self.paths.iter().map(|path| path.display().to_string()));
+        for file in &self.values {
+            words.extend(["--values".to_owned(), file.display().to_string()]);
+        }
+        words.extend(self.charts.charts().arguments(true));
+        command_line(words.iter().map(String::as_str))
     }
 }
 
-/// What `check` predicts for these deployments with its default flags.
+/// Returns the report of `check` for these deployments, with its default flags.
 pub(super) fn predict(inventory: Inventory, config: &Config) -> Result<Predicted, Problem> {
     Checker { config, quotes_hints: false, predicted: Predicted::default(), readers: Vec::new() }
         .check_all(inventory)
 }
 
-fn is_of_compose(set: &ManifestSet) -> bool {
-    set.objects.iter().any(Object::is_of_compose)
-}
-
-/// Collects the report.
+/// Applies the rules to each deployment and collects the report.
 struct Checker<'c> {
     config: &'c Config,
+    /// Whether hints get an excerpt of their source line, as other findings do.
     quotes_hints: bool,
+    /// The report so far.
     predicted: Predicted,
+    /// The loaded deployments, kept so that the advised fixes can be tried on them at the end.
     readers: Vec<rules::Reader>,
 }
 
@@ -135,211 +147,245 @@ impl Checker<'_> {
     fn check_all(mut self, inventory: Inventory) -> Result<Predicted, Problem> {
         self.predicted.without_redis = inventory.without_redis;
         self.predicted.remarks = inventory.remarks;
-        // In a cluster, another deployment may bring the Redis.
-        let is_alone = inventory
+
+        let has_kubernetes_redis = inventory
             .deployments
             .iter()
-            .all(|deployment| deployment.candidate.kind == Kind::Compose);
-        // Compose files of one folder share their project and its network.
-        let projects = inventory
+            .any(|deployment| deployment.candidate.kind != Kind::Compose);
+        let compose_folders: BTreeSet<PathBuf> = inventory
             .deployments
             .iter()
-            .filter(|deployment| deployment.candidate.kind == Kind::Compose);
-        let folder = |file: &Path| normal(&file.with_file_name(""));
-        let folders: BTreeSet<PathBuf> =
-            projects.map(|project| folder(project.candidate.path())).collect();
-        let is_apart = |set: &&ManifestSet| {
-            if is_of_compose(set) {
-                set.objects.iter().all(|object| !folders.contains(&folder(&object.place.file)))
+            .filter(|deployment| deployment.candidate.kind == Kind::Compose)
+            .map(|deployment| folder_of(deployment.candidate.path()))
+            .collect();
+
+        for deployment in inventory.deployments {
+            self.check_deployment(deployment)?;
+        }
+
+        for set in &inventory.others {
+            let may_use_other_redis = if is_compose(set) {
+                // Compose files of one folder share their project and its network.
+                set.objects
+                    .iter()
+                    .any(|object| compose_folders.contains(&folder_of(&object.place.file)))
             } else {
-                is_alone
+                // In a cluster, another deployment may bring the Redis.
+                has_kubernetes_redis
+            };
+            if !may_use_other_redis {
+                self.check_clients(set, &inventory.paths);
             }
-        };
-        inventory.deployments.into_iter().try_for_each(|deployment| self.check(deployment))?;
-        inventory
-            .others
-            .iter()
-            .filter(is_apart)
-            .for_each(|set| self.check_clients(set, &inventory.paths));
+        }
+
+        Ok(self.finish())
+    }
+
+    /// Tries the advised fixes, sorts the findings and sets the hints apart.
+    fn finish(self) -> Predicted {
         let Self { config, mut predicted, readers, .. } = self;
-        rules::try_advice(
-            &readers,
-            config,
-            predicted
-                .findings
-                .iter_mut()
-                .map(|reported| (reported.system.as_str(), &mut reported.finding)),
-        );
-        // The program is about to exit, which frees them faster.
-        readers
-            .into_iter()
-            .for_each(|reader| std::mem::forget((reader.set, reader.roles, reader.applications)));
+        let findings = predicted
+            .findings
+            .iter_mut()
+            .map(|reported| (reported.system.as_str(), &mut reported.finding));
+        rules::try_advice(&readers, config, findings);
+
+        // The program is about to exit, which frees the manifests faster than dropping them.
+        for reader in readers {
+            std::mem::forget((reader.set, reader.roles, reader.applications));
+        }
+
         predicted.findings.sort_by_key(|reported| rules::priority(&reported.finding));
         (predicted.hints, predicted.findings) =
             predicted.findings.into_iter().partition(|reported| reported.finding.is_hint);
-        Ok(predicted)
+        predicted
     }
 
-    fn check(&mut self, deployment: Deployment) -> Result<(), Problem> {
-        let (config, mut listed, mut redactor) =
-            (self.config, Listed::of(&deployment), Redactor::default());
+    fn check_deployment(&mut self, deployment: Deployment) -> Result<(), Problem> {
+        let mut listed = Listed::of(&deployment);
+        let mut redactor = Redactor::default();
         let Deployment { name: system, candidate, loaded, roles, same, .. } = deployment;
         let names = loaded.as_ref().map(|(set, _)| Names::of(set)).unwrap_or_default();
-        let is_overlay_for_development = candidate.kind != Kind::Compose
+        let is_development_overlay = candidate.kind != Kind::Compose
             && same
                 .iter()
                 .chain([&candidate])
-                .map(Candidate::path)
-                .all(|path| is_for_development(path, Root::CURRENT));
-        let usage = |applications: &Applications, redis: &Redis| {
-            let mut usage = config.usage(applications, redis);
-            if is_overlay_for_development
-                && usage.hides_findings
-                && Development::Overlay.outweighs(usage.is_stated(), false)
-            {
-                usage.development = Some(Development::Overlay);
-            }
-            usage
-        };
+                .all(|overlay| is_for_development(overlay.path(), Root::CURRENT));
+
         let findings = match loaded {
             Ok((set, releases)) => {
-                let index = Index::of(&set);
-                let (applications, (mut findings, outlook)) = thread::scope(|scope| {
-                    scope.spawn(|| {
-                        redactor = Redactor::of(index.relevant(&roles).map(|object| &object.json));
-                        redactor.objects(&set.compose_inputs(Root::CURRENT));
-                        set.teach_names(&redactor);
-                        releases.teach_secrets(&redactor);
-                    });
-                    let applications = Applications::of(&index, &roles);
-                    let predicted =
-                        rules::predict(&index, &roles, |redis| usage(&applications, redis));
-                    (applications, predicted)
-                });
-                applications.teach_secrets(&redactor);
-                if !releases.is_empty() {
-                    let runtime = runtime()?;
-                    for finding in &mut findings {
-                        let Some(redis) = rules::concerned(&roles, finding).next() else {
-                            continue;
-                        };
-                        let usage = usage(&applications, redis);
-                        let facts = rules::Facts::new(&index, &roles, redis, &usage);
-                        let of_values = runtime
-                            .block_on(rules::advise_values(&facts, &releases, finding, &redactor));
-                        finding.move_to(of_values);
-                    }
-                }
-                findings.splice(..0, releases.repaired.iter().map(rules::repaired_build));
-                listed.outlook = outlook
-                    .into_iter()
-                    .map(|one| Outlook { text: redactor.text(&one.text), ..one })
-                    .collect();
-                listed.describe_applications(&index, &roles, &applications, config, &redactor);
-                let unknowable = unknowable(&index, &roles);
-                findings.extend(releases.untested.iter().chain(&unknowable).map(
-                    |Untested { subject, place, reason, .. }| {
-                        Finding::not_tested(
-                            subject.clone(),
-                            format!("It was not tested: {reason}"),
-                            Some(place.clone()),
-                        )
-                    },
-                ));
-                listed.unknown.splice(
-                    ..0,
-                    partly_unknown(&index, &roles).iter().map(|sentence| redactor.text(sentence)),
-                );
-                self.predicted.remarks.extend(
-                    set.remarks
-                        .iter()
-                        .map(|(place, words)| redactor.text(&format!("{place}: {words}"))),
-                );
-                let (set, applications, releases) =
-                    (set.into(), applications.into(), releases.into());
-                self.readers.push(rules::Reader {
-                    name: system.clone(),
+                let loaded = LoadedDeployment {
+                    system: system.clone(),
                     set,
-                    roles,
-                    applications,
                     releases,
-                    redactor: redactor.clone(),
-                });
-                findings
+                    roles,
+                    is_development_overlay,
+                };
+                self.apply_rules(loaded, &mut listed, &mut redactor)?
             }
-            Err(error)
-                if error.is_a_finding()
-                    || matches!(error, ManifestError::NotYaml { .. }) && !error.is_template() =>
-            {
+            Err(error) if is_reported_as_finding(&error) => {
                 vec![rules::failed_start(candidate.name(), error.to_string(), Some(error.place()))]
             }
             Err(error) => return Err(problem_of(error)),
         };
+
         self.predicted.deployments.push(listed);
-        let origin = Origin {
+        let origin = FindingsOrigin {
             system: &system,
             path: candidate.path(),
-            of_compose: candidate.kind == Kind::Compose,
+            is_compose: candidate.kind == Kind::Compose,
             names,
         };
-        self.report(findings, &origin, &redactor);
+        self.add_findings(findings, &origin, &redactor);
         Ok(())
     }
 
-    /// Reports the clients of a set that has no Redis.
+    /// Returns the findings of a deployment. It also fills in the deployment's entry in the report
+    /// (`listed`), and gives its secrets to `redactor`.
+    fn apply_rules(
+        &mut self,
+        deployment: LoadedDeployment,
+        listed: &mut Listed,
+        redactor: &mut Redactor,
+    ) -> Result<Vec<Finding>, Problem> {
+        let LoadedDeployment { system, set, releases, roles, is_development_overlay } = deployment;
+        let config = self.config;
+        let usage = |applications: &Applications, redis: &Redis| {
+            redis_usage(config, applications, redis, is_development_overlay)
+        };
+
+        // A second thread collects the secrets while the rules run.
+        let index = Index::of(&set);
+        let (applications, (mut findings, outlooks)) = thread::scope(|scope| {
+            scope.spawn(|| {
+                *redactor = Redactor::of(index.relevant(&roles).map(|object| &object.json));
+                redactor.objects(&set.compose_inputs(Root::CURRENT));
+                set.teach_names(redactor);
+                releases.teach_secrets(redactor);
+            });
+            let applications = Applications::of(&index, &roles);
+            let predicted = rules::predict(&index, &roles, |redis| usage(&applications, redis));
+            (applications, predicted)
+        });
+        applications.teach_secrets(redactor);
+
+        // For a Helm release, a finding points at the values that fix it.
+        if !releases.is_empty() {
+            let runtime = runtime()?;
+            for finding in &mut findings {
+                let Some(redis) = rules::concerned(&roles, finding).next() else {
+                    continue;
+                };
+                let usage = usage(&applications, redis);
+                let facts = rules::Facts::new(&index, &roles, redis, &usage);
+                let place_in_values =
+                    runtime.block_on(rules::advise_values(&facts, &releases, finding, redactor));
+                finding.move_to(place_in_values);
+            }
+        }
+        findings.splice(..0, releases.repaired.iter().map(rules::repaired_build));
+
+        listed.outlook = outlooks
+            .into_iter()
+            .map(|outlook| Outlook { text: redactor.text(&outlook.text), ..outlook })
+            .collect();
+        listed.describe_applications(&index, &roles, &applications, config, redactor);
+
+        let unknowable = unknowable(&index, &roles);
+        findings.extend(releases.untested.iter().chain(&unknowable).map(not_tested_finding));
+        let partly_unknown = partly_unknown(&index, &roles);
+        listed.unknown.splice(..0, partly_unknown.iter().map(|sentence| redactor.text(sentence)));
+        for (place, words) in &set.remarks {
+            self.predicted.remarks.push(redactor.text(&format!("{place}: {words}")));
+        }
+
+        self.readers.push(rules::Reader {
+            name: system,
+            set: set.into(),
+            roles,
+            applications: applications.into(),
+            releases: releases.into(),
+            redactor: redactor.clone(),
+        });
+        Ok(findings)
+    }
+
+    /// Reports the Redis clients in a set of manifests that has no Redis.
     fn check_clients(&mut self, set: &ManifestSet, paths: &[PathBuf]) {
         let index = Index::of(set);
         let mut applications = Applications::without_redis(&index);
-        if !is_of_compose(set) && !rules::without_redis(&index, &applications).is_empty() {
-            for installer in installers::below(paths) {
-                applications.connections.retain(|connection| {
-                    !installer.may_serve(connection.address.split(':').next().unwrap_or_default())
-                });
-                rules::push_new(
-                    &mut self.predicted.remarks,
-                    format!(
-                        "{} installs a Redis that is in no file, and was not checked",
-                        installer.place
-                    ),
-                );
-            }
+        if !is_compose(set) && !rules::without_redis(&index, &applications).is_empty() {
+            self.allow_for_installers(&mut applications, paths);
         }
+
         let mut findings = rules::without_redis(&index, &applications);
-        let Some(path) =
-            findings.iter().find_map(|finding| finding.place.clone()).map(|place| place.file)
-        else {
+        let Some(first_place) = findings.iter().find_map(|finding| finding.place.clone()) else {
             return;
         };
-        findings.iter_mut().for_each(|finding| finding.is_hint &= !self.config.all_findings);
+        if self.config.all_findings {
+            for finding in &mut findings {
+                finding.is_hint = false;
+            }
+        }
+
         let redactor = Redactor::of(set.objects.iter().map(|object| &object.json));
         redactor.objects(&set.compose_inputs(Root::CURRENT));
         set.teach_names(&redactor);
         applications.teach_secrets(&redactor);
-        let origin = Origin {
-            system: &path.display().to_string(),
-            path: &path,
-            of_compose: is_of_compose(set),
+
+        let origin = FindingsOrigin {
+            system: &first_place.file.display().to_string(),
+            path: &first_place.file,
+            is_compose: is_compose(set),
             names: Names::of(set),
         };
-        self.report(findings, &origin, &redactor);
+        self.add_findings(findings, &origin, &redactor);
     }
 
-    fn report(&mut self, findings: Vec<Finding>, origin: &Origin<'_>, redactor: &Redactor) {
+    /// Drops the connections that may go to a Redis which an installer below `paths` creates, and
+    /// adds a remark for each installer.
+    fn allow_for_installers(&mut self, applications: &mut Applications, paths: &[PathBuf]) {
+        for installer in installers::below(paths) {
+            applications.connections.retain(|connection| {
+                let host = connection.address.split(':').next().unwrap_or_default();
+                !installer.may_serve(host)
+            });
+            let remark = format!(
+                "{} installs a Redis that is in no file, and was not checked",
+                installer.place
+            );
+            rules::push_new(&mut self.predicted.remarks, remark);
+        }
+    }
+
+    /// Adds findings to the report, redacted and with the config file's waivers applied.
+    fn add_findings(
+        &mut self,
+        findings: Vec<Finding>,
+        origin: &FindingsOrigin<'_>,
+        redactor: &Redactor,
+    ) {
         let mut excerpts = Excerpts::default();
         for mut finding in findings {
             let acceptance = finding
                 .files(origin.path)
                 .find_map(|file| self.config.acceptance(&finding.id, file));
             if let Some(waiver) = acceptance {
-                (finding.severity, finding.accepted) =
-                    (Severity::Warning, Some(waiver.reason.clone()));
+                finding.severity = Severity::Warning;
+                finding.accepted = Some(waiver.reason.clone());
             }
-            (finding.text, finding.basis) = (redactor.text(&finding.text), Basis::Predicted);
-            let place = finding.place.as_ref().filter(|_| self.quotes_hints || !finding.is_hint);
-            let line = place.and_then(|place| excerpts.read(place, redactor));
-            let reported = Reported::new(finding, origin.system, line);
+            finding.text = redactor.text(&finding.text);
+            finding.basis = Basis::Predicted;
+
+            let needs_excerpt = self.quotes_hints || !finding.is_hint;
+            let excerpt = match &finding.place {
+                Some(place) if needs_excerpt => excerpts.read(place, redactor),
+                _ => None,
+            };
+
+            let reported = Reported::new(finding, origin.system, excerpt);
             self.predicted.findings.push(Reported {
-                of_compose: origin.of_compose,
+                of_compose: origin.is_compose,
                 names: origin.names.clone(),
                 ..reported
             });
@@ -347,12 +393,61 @@ impl Checker<'_> {
     }
 }
 
-/// The set that findings are from.
-struct Origin<'o> {
+/// A deployment whose manifests could be loaded.
+struct LoadedDeployment {
+    system: String,
+    set: ManifestSet,
+    releases: Releases,
+    roles: Roles,
+    /// Whether all overlays that give this Redis are meant for development.
+    is_development_overlay: bool,
+}
+
+/// The set of manifests that a group of findings comes from.
+struct FindingsOrigin<'o> {
     system: &'o str,
     path: &'o Path,
-    of_compose: bool,
+    is_compose: bool,
     names: Names,
+}
+
+fn is_compose(set: &ManifestSet) -> bool {
+    set.objects.iter().any(Object::is_of_compose)
+}
+
+fn folder_of(file: &Path) -> PathBuf {
+    normal(&file.with_file_name(""))
+}
+
+/// Whether a load error becomes a finding. Any other error ends the command.
+fn is_reported_as_finding(error: &ManifestError) -> bool {
+    if error.is_a_finding() {
+        return true;
+    }
+    matches!(error, ManifestError::NotYaml { .. }) && !error.is_template()
+}
+
+/// Returns how the applications use a Redis, and marks the use as development where that applies.
+fn redis_usage(
+    config: &Config,
+    applications: &Applications,
+    redis: &Redis,
+    is_development_overlay: bool,
+) -> Usage {
+    let mut usage = config.usage(applications, redis);
+    if is_development_overlay
+        && usage.hides_findings
+        && Development::Overlay.outweighs(usage.is_stated(), false)
+    {
+        usage.development = Some(Development::Overlay);
+    }
+    usage
+}
+
+fn not_tested_finding(untested: &Untested) -> Finding {
+    let Untested { subject, place, reason, .. } = untested;
+    let text = format!("It was not tested: {reason}");
+    Finding::not_tested(subject.clone(), text, Some(place.clone()))
 }
 
 /// Explain a rule: its reason, an example and the fix.
@@ -369,14 +464,19 @@ impl Explain {
             print_error("`redis-conformance explain ID` explains one of these rules.");
             return print(&(rules::ids().join("\n") + "\n"));
         };
-        print(&rules::explain(id).ok_or_else(|| match near(id, rules::ids()) {
-            near if near.is_empty() => Problem::usage(format!(
-                "there is no rule {id}; `redis-conformance explain` lists all"
-            )),
-            near => Problem::usage(format!(
-                "there is no rule {id}; did you mean {}?",
-                near.join(" or ")
-            )),
-        })?)
+
+        match rules::explain(id) {
+            Some(explanation) => print(&explanation),
+            None => Err(unknown_rule(id)),
+        }
+    }
+}
+
+fn unknown_rule(id: &str) -> Problem {
+    let similar = near(id, rules::ids());
+    if similar.is_empty() {
+        Problem::usage(format!("there is no rule {id}; `redis-conformance explain` lists all"))
+    } else {
+        Problem::usage(format!("there is no rule {id}; did you mean {}?", similar.join(" or ")))
     }
 }

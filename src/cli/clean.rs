@@ -3,56 +3,77 @@
 use super::{Problem, output::print};
 use crate::{targets::local::node, verdicts::Exit};
 
+/// One line of the report: something that was cleaned up, or could not be.
+struct CleanupLine {
+    text: String,
+    succeeded: bool,
+}
+
 pub(super) fn run() -> Result<Exit, Problem> {
-    let mut lines = of_clusters()?;
+    let mut lines = repair_clusters()?;
     #[cfg(feature = "docker")]
-    lines.extend(of_docker()?);
-    let stale = node::list_stale();
-    if !stale.is_empty() {
-        let removed =
-            node::sweep_stale().map_err(|error| Problem::from(anyhow::Error::from(error)))?;
-        lines.extend(stale.iter().map(|path| {
-            let done = removed.contains(path);
-            (
-                format!("{} {}", if done { "removed" } else { "could not remove" }, path.display()),
-                done,
-            )
-        }));
-    }
+    lines.extend(remove_containers()?);
+    lines.extend(remove_stale_nodes()?);
     if lines.is_empty() {
         print("nothing was left behind\n")?;
         return Ok(Exit::Conformant);
     }
-    let text: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
+
+    let text: String = lines.iter().map(|line| format!("{}\n", line.text)).collect();
     print(&text)?;
-    Ok(if lines.iter().all(|(_, done)| *done) { Exit::Conformant } else { Exit::Unusable })
+    Ok(if lines.iter().all(|line| line.succeeded) { Exit::Conformant } else { Exit::Unusable })
 }
 
-/// The containers that were removed.
+/// Removes the files that killed runs on the local target left.
+fn remove_stale_nodes() -> Result<Vec<CleanupLine>, Problem> {
+    let stale = node::list_stale();
+    if stale.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let removed = node::sweep_stale().map_err(anyhow::Error::from)?;
+    let mut lines = Vec::new();
+    for path in &stale {
+        let succeeded = removed.contains(path);
+        let verb = if succeeded { "removed" } else { "could not remove" };
+        lines.push(CleanupLine { text: format!("{verb} {}", path.display()), succeeded });
+    }
+    Ok(lines)
+}
+
 #[cfg(feature = "docker")]
-fn of_docker() -> Result<Vec<(String, bool)>, Problem> {
+fn remove_containers() -> Result<Vec<CleanupLine>, Problem> {
     let removed = crate::targets::docker::sweep().map_err(anyhow::Error::from)?;
-    Ok(removed.into_iter().map(|id| (format!("removed the container {id}"), true)).collect())
+    let lines = removed
+        .into_iter()
+        .map(|id| CleanupLine { text: format!("removed the container {id}"), succeeded: true });
+    Ok(lines.collect())
 }
 
-/// What was repaired on clusters, and whether it could be.
 #[cfg(feature = "kube")]
-fn of_clusters() -> Result<Vec<(String, bool)>, Problem> {
+fn repair_clusters() -> Result<Vec<CleanupLine>, Problem> {
     use crate::targets::kube::repair_all;
     use anyhow::Context as _;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("the asynchronous runtime does not start")?;
-    let repaired = runtime.block_on(repair_all())?;
-    let line = |what: String, problem: Option<String>| match problem {
-        None => (what, true),
-        Some(problem) => (format!("not done: {what}\n  because: {problem}"), false),
-    };
-    Ok(repaired.into_iter().map(|repaired| line(repaired.what, repaired.problem)).collect())
+
+    let mut lines = Vec::new();
+    for repair in runtime.block_on(repair_all())? {
+        let what = repair.what;
+        lines.push(match repair.problem {
+            None => CleanupLine { text: what, succeeded: true },
+            Some(problem) => CleanupLine {
+                text: format!("not done: {what}\n  because: {problem}"),
+                succeeded: false,
+            },
+        });
+    }
+    Ok(lines)
 }
 
 #[cfg(not(feature = "kube"))]
-fn of_clusters() -> Result<Vec<(String, bool)>, Problem> {
+fn repair_clusters() -> Result<Vec<CleanupLine>, Problem> {
     Ok(Vec::new())
 }

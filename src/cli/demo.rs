@@ -22,6 +22,7 @@ use crate::{
 use anyhow::Context as _;
 use clap::Args;
 use std::{
+    collections::BTreeSet,
     env,
     fs::{self, File},
     io::{self, IsTerminal as _},
@@ -30,23 +31,36 @@ use std::{
     sync::mpsc::channel,
     time::Duration,
 };
-use tokio::io::{AsyncBufReadExt as _, BufReader, Lines, Stdin};
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader, Lines, Stdin},
+    sync::mpsc::UnboundedReceiver,
+};
 
 /// The tag of scenarios that are worth showing.
 const TAG: &str = "demo";
-/// So many scenes where no scenario has the tag.
-const SCENES: usize = 5;
-/// So long viewers see how it runs before something is broken.
-const CALM: Duration = Duration::from_secs(2);
-/// Seconds in which a guarantee can be read aloud.
-const READING: u16 = 5;
+/// The maximum number of scenes if no scenario has the tag.
+const MAX_UNTAGGED_SCENES: usize = 5;
+/// How long viewers see the healthy system before a fault is injected.
+const PAUSE_BEFORE_FAULT: Duration = Duration::from_secs(2);
+/// The time in which a guarantee can be read aloud.
+const READING_SECONDS: u16 = 5;
 
-/// What `--tour` shows: system, guarantee and title. Of each guarantee the first scenario runs,
-/// preferably one with the tag.
-fn tour() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
-    BUILT_INS
-        .systems()
-        .flat_map(|system| system.tour.iter().map(|(id, title)| (system.name, *id, *title)))
+/// A guarantee that `--tour` shows. Its first scenario runs, preferably one with the tag.
+#[derive(Default)]
+struct TourStop {
+    system: &'static str,
+    guarantee: &'static str,
+    title: &'static str,
+}
+
+fn tour() -> impl Iterator<Item = TourStop> {
+    BUILT_INS.systems().flat_map(|system| {
+        system.tour.iter().map(|&(guarantee, title)| TourStop {
+            system: system.name,
+            guarantee,
+            title,
+        })
+    })
 }
 
 /// Show what is guaranteed, what is broken on purpose, and what clients see of it, for people who
@@ -90,16 +104,18 @@ pub(super) struct Demo {
 }
 
 /// Gives the presenter time to read a guarantee.
-struct Reader {
+struct ReadingPause {
     time: Duration,
-    /// Where Enter can be pressed.
+    /// The terminal's input, on which Enter ends the pause. `None` without a terminal.
     keys: Option<Lines<BufReader<Stdin>>>,
 }
 
-impl Reader {
-    async fn read(&mut self) {
+impl ReadingPause {
+    async fn wait(&mut self) {
+        if self.time.is_zero() {
+            return;
+        }
         match &mut self.keys {
-            _ if self.time.is_zero() => {}
             Some(keys) => drop(at_most(self.time, "Enter", keys.next_line()).await),
             None => pause(self.time).await,
         }
@@ -111,17 +127,18 @@ fn program() -> String {
     let name = env!("CARGO_PKG_NAME");
     let installed = env::split_paths(&env::var_os("PATH").unwrap_or_default())
         .find_map(|folder| folder.join(name).canonicalize().ok());
-    env::current_exe()
-        .ok()
-        .filter(|own| Some(own) != installed.as_ref())
-        .map_or_else(|| name.to_owned(), |own| own.display().to_string())
+    match env::current_exe() {
+        Ok(running) if installed.as_ref() != Some(&running) => running.display().to_string(),
+        _ => name.to_owned(),
+    }
 }
 
-/// An indented command, which continues after a backslash where it is too wide.
-fn continued(words: &[String], width: Option<usize>) -> String {
+/// Formats an indented command, which continues after a backslash where it is too wide.
+fn wrap_command(words: &[String], width: Option<usize>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in words {
         match lines.last_mut() {
+            // The 3 columns are for two spaces and the backslash.
             Some(line) if width.is_none_or(|width| line.len() + word.len() + 3 <= width) => {
                 *line = format!("{line} {word}");
             }
@@ -132,14 +149,54 @@ fn continued(words: &[String], width: Option<usize>) -> String {
     lines.join(" \\\n")
 }
 
+/// Shows the events of the run on standard output, and returns a recording of that output.
+async fn show_and_record(
+    events: UnboundedReceiver<Event>,
+    style: Style,
+    is_tour: bool,
+) -> Recording<io::Stdout> {
+    let mut recording = Recording::of(io::stdout(), &style);
+    if is_tour {
+        let screen = Tour::new(style, tour().map(|stop| stop.title).collect());
+        show(events, screen, &mut recording).await;
+    } else {
+        show(events, Narrator::new(style), &mut recording).await;
+    }
+    recording
+}
+
+/// Picks a scenario for each of the first few guarantees. If any scenarios inject a fault, only
+/// those are considered.
+fn pick_untagged_scenes(cases: Vec<Case>) -> Vec<Case> {
+    let has_fault =
+        |case: &Case| case.scenario.steps.iter().any(|step| step.keyword.trim() == "When");
+    let (with_faults, without_faults): (Vec<Case>, Vec<Case>) =
+        cases.into_iter().partition(has_fault);
+    let candidates = if with_faults.is_empty() { without_faults } else { with_faults };
+
+    let mut scenes: Vec<Case> = Vec::new();
+    for case in candidates {
+        let is_new_guarantee = scenes.iter().all(|scene| scene.guarantee != case.guarantee);
+        if is_new_guarantee && scenes.len() < MAX_UNTAGGED_SCENES {
+            scenes.push(case);
+        }
+    }
+    scenes
+}
+
 impl Demo {
+    /// Returns the selection flags. With `--tour`, they name the systems of the tour.
     pub(super) fn what(&self) -> What {
-        let mut systems: Vec<String> = tour().map(|(system, ..)| system.to_owned()).collect();
+        if !self.tour {
+            return self.what.clone();
+        }
+
+        let mut systems: Vec<String> = tour().map(|stop| stop.system.to_owned()).collect();
         systems.dedup();
-        if self.tour { self.what.with_names(systems) } else { self.what.clone() }
+        self.what.with_names(systems)
     }
 
-    /// Finds out, before anything starts, what would make the run useless.
+    /// Checks the selection and the output files before anything starts.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
         self.what().selection().names(&arguments.config()?)?;
         for path in &self.record {
@@ -150,34 +207,25 @@ impl Demo {
         self.reports.iter().try_for_each(ReportFile::check)
     }
 
-    /// The files that it writes.
+    /// Returns the reports and recordings that the command writes.
     #[cfg(feature = "docker")]
     pub(super) fn files(&self) -> Vec<PathBuf> {
         self.reports.iter().map(|report| report.path.clone()).chain(self.record.clone()).collect()
     }
 
-    /// Runs within the node.
+    /// Runs the demo. On the local target, this is called inside the node.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let style = Style::of(&io::stdout(), arguments.color);
-        let (keep, kept) = channel();
+        let (recording_sender, recording_receiver) = channel();
         let is_tour = self.tour;
         let display = move |runtime: &_, events| {
             on_thread(runtime, async move {
-                let mut recording = Recording::of(io::stdout(), &style);
-                if is_tour {
-                    show(
-                        events,
-                        Tour::new(style, tour().map(|(.., title)| title).collect()),
-                        &mut recording,
-                    )
-                    .await;
-                } else {
-                    show(events, Narrator::new(style), &mut recording).await;
-                }
-                // Nothing receives it if the run failed.
-                drop(keep.send(recording));
+                let recording = show_and_record(events, style, is_tour).await;
+                // Nothing receives the recording if the run failed.
+                drop(recording_sender.send(recording));
             })
         };
+
         let what = self.what();
         let mut config = arguments.config()?;
         // The tour shows the built-in systems, whatever the user's are called.
@@ -185,16 +233,46 @@ impl Demo {
             config.systems = Systems::default();
         }
         let mut session = Session::open(&what, &config, display, false, Keeping::default())?;
-        let of_selection = session.remarks().into_iter().filter(|_| !self.tour);
+        let selection_remarks = session.remarks();
         let origins = session.origins(&what);
+
         let scenarios = if self.tour {
             Self::run_tour(&mut session)?
         } else {
             self.run_scenes(&mut session, &style)
         };
+        let run = Self::summarize(&session, &what, arguments, scenarios);
+
+        let extras = Extras { origins: &origins, ..Extras::default() };
+        let page = self.write_reports(&run, extras, session.folder());
+        let closing = self.closing_remarks(&session, &run, selection_remarks, page.as_deref().ok());
+        session.emit(Event::Remark(closing));
+        if self.tour {
+            session.emit(Event::Remark(self.next_commands(style.width)));
+        }
+        session.finish();
+
+        let recorded = recording_receiver
+            .recv()
+            .context("the recording is lost")
+            .map_err(Problem::from)
+            .and_then(|recording| self.save_recording(&recording));
+        session.close()?;
+        page?;
+        recorded?;
+        Ok(run.exit().exit)
+    }
+
+    /// Builds the data for the reports, limited to the guarantees that were shown.
+    fn summarize(
+        session: &Session,
+        what: &What,
+        arguments: &Arguments,
+        scenarios: Vec<ScenarioResult>,
+    ) -> Run {
         let verdict = session.verdict(scenarios);
         let mut run =
-            session.run(&what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
+            session.run(what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
         run.unmeasured =
             session.wait_for(Asked::default().why_unmeasured(&session.subjects, &[], &run.verdict));
         run.limited_by = run
@@ -203,62 +281,72 @@ impl Demo {
             .into_iter()
             .flat_map(|guarantee| ["--guarantee".to_owned(), guarantee.id])
             .collect();
-        let written =
-            self.report(&run, Extras { origins: &origins, ..Extras::default() }, session.folder());
-        let page = written
-            .as_ref()
-            .map(|page| format!("Report to share: {}", nearby(page)))
-            .unwrap_or_default();
+        run
+    }
+
+    /// Returns the text that ends the demo. `page` is the HTML report, if it could be written.
+    fn closing_remarks(
+        &self,
+        session: &Session,
+        run: &Run,
+        selection_remarks: BTreeSet<String>,
+        page: Option<&Path>,
+    ) -> String {
+        let page =
+            page.map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
+
         let mut remarks = vec![format!("This was {}.", run.platform())];
         remarks.extend(
             session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))),
         );
         remarks.extend(session.failed_pulls());
-        remarks.extend(of_selection);
-        remarks.push(format!("{}.\n{page}", first_large(&run.exit().reason)));
-        session.emit(Event::Remark(remarks.join("\n")));
-        if self.tour {
-            session.emit(Event::Remark(self.next_commands(style.width)));
+        if !self.tour {
+            remarks.extend(selection_remarks);
         }
-        session.finish();
-        let recorded = kept
-            .recv()
-            .context("the recording is lost")
-            .map_err(Problem::from)
-            .and_then(|recording| self.keep(&recording));
-        session.close().and(written.map(drop)).and(recorded).map(|()| run.exit().exit)
+        remarks.push(format!("{}.\n{page}", first_large(&run.exit().reason)));
+        remarks.join("\n")
     }
 
-    /// The last command needs nothing that the tour did not need.
+    /// Suggests two commands to try after the tour. The second needs nothing that the tour did not
+    /// need.
     fn next_commands(&self, width: Option<usize>) -> String {
-        let (program, (system, id, _)) = (program(), tour().last().unwrap_or_default());
-        let place = self.what.place.chosen_by();
-        let command = |words: &[&str]| -> Vec<String> {
-            let words = [program.as_str()]
-                .into_iter()
-                .chain(words.iter().copied())
-                .chain(place.iter().map(String::as_str));
-            words.map(|word| shell_words(iter::once(word))).collect()
-        };
-        let verify = command(&["verify", "."]);
-        let mut demo = command(&["demo", system, "--guarantee", id]);
-        // `cargo run` sets it in a checkout, and the user's shell does not.
+        let program = program();
+        let last_stop = tour().last().unwrap_or_default();
+
+        let verify = self.quoted_command(&[&program, "verify", "."]);
+        let mut demo = self.quoted_command(&[
+            &program,
+            "demo",
+            last_stop.system,
+            "--guarantee",
+            last_stop.guarantee,
+        ]);
+        // `cargo run` sets this variable in a checkout, and the user's shell does not.
         if is_without_registries() {
             demo.insert(0, format!("{WITHOUT}=1"));
         }
-        let [verify, demo] = [verify, demo].map(|words| continued(&words, width));
+
+        let verify = wrap_command(&verify, width);
+        let demo = wrap_command(&demo, width);
         format!(
             "Test your own manifests, in the root of their repository:\n{verify}\nWatch the \
              failover step by step:\n{demo}"
         )
     }
 
+    /// Appends the flags that chose this run's target, and quotes each word for a shell.
+    fn quoted_command(&self, words: &[&str]) -> Vec<String> {
+        let target_flags = self.what.place.chosen_by();
+        let words = words.iter().copied().chain(target_flags.iter().map(String::as_str));
+        words.map(|word| shell_words(iter::once(word))).collect()
+    }
+
     fn run_tour(session: &mut Session) -> Result<Vec<ScenarioResult>, Problem> {
         let mut cases = Vec::new();
-        for (system, id, _) in tour() {
-            let of_guarantee = Case::of(&session.subjects.all, 1, |guarantee, _| guarantee == id);
-            let Some(case) = of_guarantee.into_iter().min_by_key(|case| !case.is_tagged(TAG))
-            else {
+        for TourStop { system, guarantee: id, .. } in tour() {
+            let candidates = Case::of(&session.subjects.all, 1, |guarantee, _| guarantee == id);
+            // `false` sorts first, so a tagged scenario wins.
+            let Some(case) = candidates.into_iter().min_by_key(|case| !case.is_tagged(TAG)) else {
                 session.finish();
                 return Err(Problem::usage(format!(
                     "--tour needs {id}, which features/{system} lacks; restore it"
@@ -271,14 +359,15 @@ impl Demo {
 
     /// Runs one scenario after the other, with time to read each guarantee.
     fn run_scenes(&self, session: &mut Session, style: &Style) -> Vec<ScenarioResult> {
-        session.take_time(CALM);
+        session.take_time(PAUSE_BEFORE_FAULT);
         let scenes = self.scenes(session);
+
+        let default_seconds = if style.live { READING_SECONDS } else { 0 };
+        let time = Duration::from_secs(self.pause.unwrap_or(default_seconds).into());
+        let keys = io::stdin().is_terminal().then(|| BufReader::new(tokio::io::stdin()).lines());
+        let mut reading_pause = ReadingPause { time, keys };
+
         let mut scenarios = Vec::new();
-        let terminal = io::stdin().is_terminal();
-        let time =
-            Duration::from_secs(self.pause.unwrap_or(if style.live { READING } else { 0 }).into());
-        let keys = terminal.then(|| BufReader::new(tokio::io::stdin()).lines());
-        let mut reader = Reader { time, keys };
         for (number, case) in scenes.iter().enumerate() {
             session.emit(Event::SceneOpened {
                 number: format!("{} of {}", number + 1, scenes.len()),
@@ -286,7 +375,7 @@ impl Demo {
                 guarantee: case.guarantee.clone(),
                 promise: case.promise.clone(),
             });
-            session.wait_for(session.cancel.run_until_cancelled(reader.read()));
+            session.wait_for(session.cancel.run_until_cancelled(reading_pause.wait()));
             if session.interrupted() {
                 break;
             }
@@ -295,40 +384,34 @@ impl Demo {
         scenarios
     }
 
-    /// What is shown, in the order of the documents.
+    /// Returns the scenarios to show, in the order of the documents.
     fn scenes(&self, session: &Session) -> Vec<Case> {
         let cases = Case::of(&session.subjects.all, 1, |guarantee, _| {
             self.what.selection().takes(guarantee)
         });
         let cases = session.wait_for(Case::known_to_compose(cases));
-        let (chosen, others): (Vec<Case>, Vec<Case>) =
+
+        let (tagged, untagged): (Vec<Case>, Vec<Case>) =
             cases.into_iter().partition(|case| case.is_tagged(TAG));
-        if !chosen.is_empty() {
-            return session.wait_for(Case::for_each_redis(chosen));
-        }
-        let mut scenes: Vec<Case> = Vec::new();
-        let breaks =
-            |case: &Case| case.scenario.steps.iter().any(|step| step.keyword.trim() == "When");
-        let (with_faults, quiet): (Vec<Case>, Vec<Case>) = others.into_iter().partition(breaks);
-        for case in if with_faults.is_empty() { quiet } else { with_faults } {
-            if scenes.len() < SCENES && scenes.iter().all(|scene| scene.guarantee != case.guarantee)
-            {
-                scenes.push(case);
-            }
-        }
+        let scenes = if tagged.is_empty() { pick_untagged_scenes(untagged) } else { tagged };
         session.wait_for(Case::for_each_redis(scenes))
     }
 
-    /// Writes the page to hand over, and what else was asked for.
-    fn report(&self, run: &Run, extras: Extras<'_>, folder: &Path) -> Result<PathBuf, Problem> {
+    /// Writes the reports of `--report`, and the HTML page in `folder`. Returns the page's path.
+    fn write_reports(
+        &self,
+        run: &Run,
+        extras: Extras<'_>,
+        folder: &Path,
+    ) -> Result<PathBuf, Problem> {
         let page = ReportFile::of(&HTML, folder.join("report.html"));
-        self.reports.iter().chain([&page]).try_for_each(|report| {
-            report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))
-        })?;
+        for report in self.reports.iter().chain([&page]) {
+            report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;
+        }
         Ok(page.path)
     }
 
-    fn keep(&self, recording: &Recording<io::Stdout>) -> Result<(), Problem> {
+    fn save_recording(&self, recording: &Recording<io::Stdout>) -> Result<(), Problem> {
         for path in &self.record {
             let is_picture = path.extension().is_some_and(|extension| extension == "svg");
             let text = if is_picture { recording.picture() } else { recording.moments() };

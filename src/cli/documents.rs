@@ -1,4 +1,4 @@
-//! `--document`: the Markdown files in which the systems of a run make their promises.
+//! `--document`: the Markdown files in which the systems of a run state their guarantees.
 
 use super::{Problem, headings, session::Session};
 use crate::{
@@ -20,7 +20,7 @@ pub(super) struct DocumentFlags {
     files: Vec<PathBuf>,
 }
 
-/// By the name of their system.
+/// The Markdown documents, by the name of their system.
 pub(super) type Documents = BTreeMap<String, Vec<Markdown>>;
 
 impl DocumentFlags {
@@ -36,36 +36,43 @@ impl DocumentFlags {
                 "systems.{name} in the config file is not built in; add `features` and `manifests`"
             )));
         }
+
         if !self.files.is_empty() {
-            let [name] = names.iter().filter(|name| is_system(name)).collect::<Vec<_>>()[..] else {
+            let systems: Vec<&String> = names.iter().filter(|name| is_system(name)).collect();
+            let [name] = systems[..] else {
                 return Err(Problem::usage(
                     "--document needs exactly one system: `verify SYSTEM --document FILE`",
                 ));
             };
             files.insert(name.clone(), self.files.clone());
         }
-        let read = |(name, paths): (String, Vec<PathBuf>)| {
-            let paths: BTreeSet<PathBuf> = paths
-                .iter()
-                .map(|path| path.strip_prefix(".").unwrap_or(path).to_owned())
-                .collect();
-            let documents: anyhow::Result<_> =
-                paths.iter().map(|path| Markdown::read(path)).collect();
-            Ok((name, documents.map_err(|error| Problem::usage(format!("{error:#}")))?))
-        };
-        files
-            .into_iter()
-            .filter(|(name, paths)| names.contains(name) && !paths.is_empty())
-            .map(read)
-            .collect()
+
+        let mut documents = Documents::new();
+        for (name, paths) in files {
+            if names.contains(&name) && !paths.is_empty() {
+                documents.insert(name, read_files(&paths)?);
+            }
+        }
+        Ok(documents)
     }
 
-    /// The arguments that name them again.
+    /// Returns the `--document` arguments, for a command that repeats the run.
     pub(super) fn arguments(&self) -> impl Iterator<Item = String> {
         self.files.iter().flat_map(|file| ["--document".to_owned(), file.display().to_string()])
     }
 }
 
+/// Reads each file once, in the order of the paths. `./a.md` and `a.md` are the same file.
+fn read_files(paths: &[PathBuf]) -> Result<Vec<Markdown>, Problem> {
+    let paths: BTreeSet<PathBuf> =
+        paths.iter().map(|path| path.strip_prefix(".").unwrap_or(path).to_owned()).collect();
+    let documents: anyhow::Result<Vec<Markdown>> =
+        paths.iter().map(|path| Markdown::read(path)).collect();
+    documents.map_err(|error| Problem::usage(format!("{error:#}")))
+}
+
+/// Matches the documents of each system with its guarantees. Systems without documents are left
+/// out.
 pub(super) fn coverage(session: &Session, mut documents: Documents) -> Vec<Coverage> {
     let systems = session.subjects.all.iter().map(|subject| &subject.system);
     systems
@@ -76,12 +83,10 @@ pub(super) fn coverage(session: &Session, mut documents: Documents) -> Vec<Cover
 /// Removes the secrets that the run has met: a document may quote a password of the manifests.
 pub(super) fn redact(session: &Session, coverage: &mut [Coverage]) {
     for document in coverage.iter_mut().flat_map(|coverage| &mut coverage.documents) {
-        let of_sections = document
-            .sections
-            .iter_mut()
-            .flat_map(|section| [&mut section.heading, &mut section.body]);
-        of_sections
-            .chain([&mut document.preamble])
-            .for_each(|text| *text = session.redactor().source(text));
+        for section in &mut document.sections {
+            section.heading = session.redactor().source(&section.heading);
+            section.body = session.redactor().source(&section.body);
+        }
+        document.preamble = session.redactor().source(&document.preamble);
     }
 }

@@ -9,7 +9,7 @@ fn names() -> impl Iterator<Item = PossibleValue> {
         .map(|event| PossibleValue::new(event.name()).aliases(event.alias()).help(event.meaning()))
 }
 
-/// Takes the name of an event.
+/// Returns the parser for the name of an event.
 pub(super) fn event() -> impl TypedValueParser<Value = Event> {
     PossibleValuesParser::new(names()).try_map(|name| name.parse::<Event>())
 }
@@ -33,7 +33,7 @@ pub(super) fn long_help() -> String {
     lines.join("\n")
 }
 
-/// Takes the name of an event or of a group.
+/// Returns the parser for the name of an event or of a group.
 pub(super) fn choice() -> impl TypedValueParser<Value = Choice> {
     PossibleValuesParser::new(names_and_groups()).try_map(|name| match name.as_str() {
         "default" => Ok(Choice::Default),

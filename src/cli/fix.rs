@@ -61,8 +61,9 @@ impl Fix {
             .enable_all()
             .build()
             .context("the asynchronous runtime does not start")?;
-        let (events, _nobody) = tokio::sync::mpsc::unbounded_channel();
+        let (events, _receiver) = tokio::sync::mpsc::unbounded_channel();
         let cancel = cancelled_by_signals(&runtime, &events)?;
+
         let request = Request {
             // The systems of the config file are no default: fix needs a path.
             what: self.what.or_here(&Config::default()).selection(),
@@ -75,12 +76,15 @@ impl Fix {
             progress: print_error,
         };
         let fixed = runtime.block_on(Box::pin(crate::compare::fix::run(&request, &cancel)))?;
+
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&fixed, &Style::of(&io::stdout(), arguments.color)))?;
         }
         if let Some(whole) = WholeReport::of_fix(&fixed) {
             whole_report::save_in_new_folder(&whole, &self.what);
         }
-        Ok(fixed.results[1].1.exit)
+
+        let (_, ending_after_fix) = &fixed.results[1];
+        Ok(ending_after_fix.exit)
     }
 }

@@ -86,29 +86,39 @@ impl Gate {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let here = env::current_dir().context("the current folder cannot be read")?;
         self.reports.iter().try_for_each(ReportFile::check)?;
-        let (base, head) = (self.base.clone(), "HEAD".to_owned());
-        let mut compared = Compared { base, head, strict: self.strict, ..Compared::default() };
-        let done = self.compare(arguments, &here, &mut compared);
+
+        let mut compared = Compared {
+            base: self.base.clone(),
+            head: "HEAD".to_owned(),
+            strict: self.strict,
+            ..Compared::default()
+        };
+        let outcome = self.compare(arguments, &here, &mut compared);
         // Only the rendered charts show which values of `--set` are secrets.
         compared.command = self.command(arguments);
         // An error gets its reports too, or an older green comment would stay.
-        compared.changes.error = done
+        compared.changes.error = outcome
             .as_ref()
             .err()
             .map(|problem| Ending { exit: problem.exit, reason: format!("{:#}", problem.error) });
-        let is_interrupted = done.as_ref().is_err_and(|problem| problem.exit == Exit::Interrupted);
-        let has_results = done.is_ok() || is_interrupted || compared.changes.has_regression();
-        if let Some(format) = CHANGE_FORMATS
-            .iter()
-            .find(|format| format.name == self.format && (has_results || format.name != "text"))
+
+        let is_interrupted =
+            outcome.as_ref().is_err_and(|problem| problem.exit == Exit::Interrupted);
+        let has_results = outcome.is_ok() || is_interrupted || compared.changes.has_regression();
+        let prints_report = has_results || self.format != "text";
+        if prints_report
+            && let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format)
         {
             print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
         }
         if has_results && let Some(whole) = WholeReport::of_gate(&compared) {
             whole_report::save_in_new_folder(&whole, &self.what);
         }
+
+        // Every report is written, even after an error. The first error is returned.
         let written = self.reports.iter().map(|report| report.write(&compared));
-        written.fold(done, Result::and).map(|()| compared.changes.exit(self.strict).exit)
+        written.fold(outcome, Result::and)?;
+        Ok(compared.changes.exit(self.strict).exit)
     }
 
     fn compare(
@@ -121,8 +131,9 @@ impl Gate {
             .enable_all()
             .build()
             .context("the asynchronous runtime does not start")?;
-        let (events, _nobody) = unbounded_channel();
+        let (events, _receiver) = unbounded_channel();
         let cancel = cancelled_by_signals(&runtime, &events)?;
+
         let request = Request {
             what: self.selection(),
             config: arguments.config.clone(),
@@ -147,26 +158,29 @@ impl Gate {
 
     /// The command that makes the same comparison.
     fn command(&self, arguments: &Arguments) -> String {
-        let what = self.selection();
-        let options = what.options_with(arguments.config.as_deref(), true);
+        let selection = self.selection();
+        let options = selection.options_with(arguments.config.as_deref(), true);
         let events: Vec<String> = self.events.iter().map(ToString::to_string).collect();
-        let events = events.iter().flat_map(|event| ["--event", event]);
-        let variables = self.variables.iter().flat_map(|name| ["--env", name]);
-        let flags = [
+        let switches = [
             ("--strict", self.strict),
             ("--staged", self.staged),
             ("--fail-fast", self.fail_fast),
             ("--trust-change", self.trust_change),
         ];
-        let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));
-        let rest = options.iter().chain(what.names_given()).map(String::as_str);
-        command_line(
-            ["gate", "--base", &self.base]
-                .into_iter()
-                .chain(events)
-                .chain(variables)
-                .chain(flags)
-                .chain(rest),
-        )
+
+        let mut words = vec!["gate", "--base", self.base.as_str()];
+        for event in &events {
+            words.extend(["--event", event.as_str()]);
+        }
+        for name in &self.variables {
+            words.extend(["--env", name.as_str()]);
+        }
+        for (flag, is_set) in switches {
+            if is_set {
+                words.push(flag);
+            }
+        }
+        words.extend(options.iter().chain(selection.names_given()).map(String::as_str));
+        command_line(words.into_iter())
     }
 }

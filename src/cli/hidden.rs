@@ -1,5 +1,5 @@
-//! The parts that this program plays under another name or a hidden first argument; it is their
-//! front door only.
+//! Dispatches the internal commands, which this program runs when it is started under another name
+//! or with a hidden first argument.
 
 use crate::{
     base::build,
@@ -11,22 +11,32 @@ use crate::{
 };
 use std::{env, process::ExitCode};
 
-/// Plays the part that the program was started for, if it was started for one; to be called before
-/// anything else.
+/// Runs the internal command that this process was started for. Returns `None` if there is none.
+/// Call it before anything else.
 pub(super) fn played() -> Option<ExitCode> {
-    agent::is_called()
-        .then(agent::main)
-        // In a container, `valkey-cli` is that of the image and not the one that a runbook is
-        // refused.
-        .or_else(image::multicall)
-        .or_else(|| kubectl::is_called().then(kubectl::main))
-        .or_else(|| example_server::played(BUILT_INS.servers()))
-        .or_else(|| node::dispatch(super::within))
+    if agent::is_called() {
+        return Some(agent::main());
+    }
+    // This comes before `kubectl`: in a container, `valkey-cli` is the program of the image, not
+    // the stub that refuses the command in a runbook.
+    if let Some(code) = image::multicall() {
+        return Some(code);
+    }
+    if kubectl::is_called() {
+        return Some(kubectl::main());
+    }
+
+    example_server::played(BUILT_INS.servers())
+        .or_else(|| node::dispatch(super::main_in_node))
         .or_else(identify)
 }
 
+/// Prints the identity of this build, if the first argument asks for it.
 fn identify() -> Option<ExitCode> {
-    env::args_os().nth(1).filter(|first| first == build::IDENTIFY)?;
+    if env::args_os().nth(1)? != build::IDENTIFY {
+        return None;
+    }
+
     println!("{}", build::identity());
     Some(ExitCode::SUCCESS)
 }

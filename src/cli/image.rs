@@ -1,4 +1,5 @@
-//! `image`: writes an archive of what stands for an image here, for clusters that cannot pull it.
+//! `image`: writes an image archive made of this machine's programs, for clusters that cannot pull
+//! the real image.
 
 use super::{Arguments, Problem, output::print};
 use crate::{
@@ -47,10 +48,12 @@ impl Image {
         })?;
         let archived = archive::write(&image, &self.reference, self.tools.as_deref(), &self.output)
             .map_err(anyhow::Error::from)?;
+
         let with =
             image.fixture.map(|fixture| format!(", with fixture {fixture}")).unwrap_or_default();
-        let (name, file, megabytes) =
-            (&archived.name, self.output.display(), archived.length.div_ceil(1_000_000));
+        let name = &archived.name;
+        let file = self.output.display();
+        let megabytes = archived.length.div_ceil(1_000_000);
         print(&format!(
             "{name}{with}: {file}, {megabytes} MB\nload it: docker load --input {file} · kind \
              load image-archive {file} · k3d image import {file}\n"

@@ -86,7 +86,7 @@ pub(super) enum Action {
 }
 
 impl Images {
-    /// Runs within the node, whose users own the files of images.
+    /// Runs inside the node, because the image files belong to its users.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         match &self.action {
             Action::Ls => list(arguments),
@@ -97,7 +97,7 @@ impl Images {
     }
 }
 
-fn store() -> Result<Store, Problem> {
+fn open_store() -> Result<Store, Problem> {
     Ok(cache()
         .and_then(|folder| Store::open(&folder))
         .context("the folder for images cannot be used")?)
@@ -106,37 +106,35 @@ fn store() -> Result<Store, Problem> {
 /// Shows what is in the cache.
 pub(super) fn list(arguments: &Arguments) -> Result<Exit, Problem> {
     let limit = arguments.config()?.registries.cache_limit;
-    let cached = store()?.list().context("the folder for images cannot be read")?;
-    let row = |name: &str, digest: &str, size: &str, used: &str, width: usize| {
+    let cached = open_store()?.list().context("the folder for images cannot be read")?;
+
+    let width = cached.iter().map(|image| image.reference.len()).max().unwrap_or(0);
+    let row = |name: &str, digest: &str, size: &str, used: &str| {
         format!("{name:width$}  {digest:12}  {size:>8}  {used}\n")
     };
-    let width = cached.iter().map(|image| image.reference.len()).max().unwrap_or(0);
-    let mut text = if cached.is_empty() {
-        String::new()
-    } else {
-        row("IMAGE", "DIGEST", "SIZE", "LAST USED (UTC)", width)
-    };
+    let mut text = String::new();
+    if !cached.is_empty() {
+        text.push_str(&row("IMAGE", "DIGEST", "SIZE", "LAST USED (UTC)"));
+    }
     for image in &cached {
         let digest: String = image.digest.trim_start_matches("sha256:").chars().take(12).collect();
-        text.push_str(&row(
-            &image.reference,
-            &digest,
-            &size(image.bytes).to_string(),
-            &written(image.used, "%Y-%m-%d %H:%M"),
-            width,
-        ));
+        let image_size = size(image.bytes).to_string();
+        let last_used = written(image.used, "%Y-%m-%d %H:%M");
+        text.push_str(&row(&image.reference, &digest, &image_size, &last_used));
     }
-    let (folder, limit) = (cache().context("there is no folder for images")?, size(limit.as_u64()));
+
+    let folder = cache().context("there is no folder for images")?;
+    let limit = size(limit.as_u64());
     text.push_str(&format!(
         "{} in {}, which keeps at most {limit}\n",
-        plural(cached.len()),
+        image_count(cached.len()),
         folder.display()
     ));
     print(&text)?;
     Ok(Exit::Conformant)
 }
 
-fn plural(images: usize) -> String {
+fn image_count(images: usize) -> String {
     if images == 1 { "1 image".to_owned() } else { format!("{images} images") }
 }
 
@@ -146,6 +144,7 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
             "REDIS_CONFORMANCE_WITHOUT_REGISTRY is set, so no image may be pulled",
         ));
     }
+
     let runtime = Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -155,17 +154,30 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
     let programs = with_registries(&config, events.clone())?;
     let progress = shown(&runtime, receiver, arguments.color)?;
     let cancel = cancelled_by_signals(&runtime, &events)?;
-    let pulled = runtime.block_on(cancel.run_until_cancelled(pulled(names, &config, &programs)));
+
+    let pulled = runtime.block_on(cancel.run_until_cancelled(pull_all(names, &config, &programs)));
     send(&events, Event::RunFinished);
     if progress.join().is_err() {
         tracing::debug!("the progress thread panicked, which the panic hook has told");
     }
     // A pull that hangs must not keep the program.
     runtime.shutdown_background();
-    let Some(pulled) = pulled else { return Ok(Exit::Interrupted) };
+
+    match pulled {
+        Some(outcomes) => report_pulls(outcomes?),
+        None => Ok(Exit::Interrupted),
+    }
+}
+
+/// The origin of a pulled image, or the reason why the pull failed. `None` if a program of this
+/// machine stands in for the image.
+type FetchOutcome = Option<Result<String, String>>;
+
+/// Prints the outcome for each image. Images that failed for the same reason share one error.
+fn report_pulls(outcomes: BTreeMap<String, FetchOutcome>) -> Result<Exit, Problem> {
     let mut missing: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (image, came) in pulled? {
-        match came {
+    for (image, outcome) in outcomes {
+        match outcome {
             None => print(&format!(
                 "{image} is not pulled: a program of this machine runs in its place\n"
             ))?,
@@ -173,28 +185,30 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
             Some(Err(reason)) => missing.entry(reason).or_default().push(image),
         }
     }
+
     for (reason, images) in &missing {
         print_error(&format!("error: {} cannot be pulled\n  because: {reason}", images.join(", ")));
     }
     Ok(if missing.is_empty() { Exit::Conformant } else { Exit::Unusable })
 }
 
-/// Each image that the names stand for, and what came of it.
-async fn pulled(
+/// Pulls each image that the names stand for, and returns the outcomes by image.
+async fn pull_all(
     names: &[String],
     config: &Config,
     programs: &Programs,
-) -> Result<BTreeMap<String, Option<Result<String, String>>>, Problem> {
-    let mut all = BTreeSet::new();
+) -> Result<BTreeMap<String, FetchOutcome>, Problem> {
+    let mut images = BTreeSet::new();
     for name in names {
-        all.extend(images(name, config).await?);
+        images.extend(images_for(name, config).await?);
     }
-    join_all(all.iter().map(|image| programs.fetch(image, Pull::Always))).await;
-    Ok(all.iter().map(|image| (image.clone(), programs.fetched(image))).collect())
+
+    join_all(images.iter().map(|image| programs.fetch(image, Pull::Always))).await;
+    Ok(images.iter().map(|image| (image.clone(), programs.fetched(image))).collect())
 }
 
-/// The images that a test of a system or a path needs. Any other name is that of an image.
-async fn images(name: &str, config: &Config) -> Result<Vec<String>, Problem> {
+/// Returns the images that a test of a system or a path needs. Any other name is that of an image.
+async fn images_for(name: &str, config: &Config) -> Result<Vec<String>, Problem> {
     let path = Path::new(name);
     let is_system = config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
     if !is_system && !path.exists() {
@@ -216,39 +230,42 @@ async fn images(name: &str, config: &Config) -> Result<Vec<String>, Problem> {
 
 /// Takes the images of an archive into the cache.
 fn load(archive: &Path) -> Result<Exit, Problem> {
-    let store = store()?;
+    let store = open_store()?;
     let loaded = if archive == Path::new("-") {
         store.load(io::stdin().lock())
     } else {
-        store.load(
-            File::open(archive).with_context(|| format!("{} cannot be read", archive.display()))?,
-        )
+        let file =
+            File::open(archive).with_context(|| format!("{} cannot be read", archive.display()))?;
+        store.load(file)
     };
-    print(&format!("{}\n", loaded.map_err(anyhow::Error::from)?.join("\n")))?;
+    let lines = loaded.map_err(anyhow::Error::from)?;
+    print(&format!("{}\n", lines.join("\n")))?;
     Ok(Exit::Conformant)
 }
 
 /// Removes these images, or all.
 fn remove(images: &[String], all: bool) -> Result<Exit, Problem> {
-    let store = store()?;
+    let store = open_store()?;
     let unusable = "the folder for images cannot be changed";
-    let (mut lines, mut done) = (Vec::new(), true);
+    let mut lines = Vec::new();
+    let mut is_complete = true;
+
     if all {
-        lines.extend(
-            store.shrink(0).context(unusable)?.into_iter().map(|image| format!("removed {image}")),
-        );
-        let left = store.list().context(unusable)?;
-        done = left.is_empty();
-        lines.extend(
-            left.iter().map(|image| format!("{} stays: a run uses images now", image.reference)),
-        );
+        for image in store.shrink(0).context(unusable)? {
+            lines.push(format!("removed {image}"));
+        }
+        for image in store.list().context(unusable)? {
+            is_complete = false;
+            lines.push(format!("{} stays: a run uses images now", image.reference));
+        }
         if lines.is_empty() {
             lines.push("there are no images".to_owned());
         }
     }
+
     for image in images {
         let removal = store.remove(image).context(unusable)?;
-        done &= removal == Removal::Removed;
+        is_complete &= removal == Removal::Removed;
         lines.push(match removal {
             Removal::Removed => format!("removed {image}"),
             Removal::Absent => {
@@ -258,5 +275,5 @@ fn remove(images: &[String], all: bool) -> Result<Exit, Problem> {
         });
     }
     print(&format!("{}\n", lines.join("\n")))?;
-    Ok(if done { Exit::Conformant } else { Exit::Unusable })
+    Ok(if is_complete { Exit::Conformant } else { Exit::Unusable })
 }

@@ -1,4 +1,5 @@
-//! Docker: the same command once more in a container, with the files that it reads and writes.
+//! `--target docker`: runs the same command again in a container, and passes it the images that it
+//! needs and the files that it reads and writes.
 
 use super::{
     Arguments, Command, Problem,
@@ -39,21 +40,23 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     check_docker_host()?;
     let config = arguments.config()?;
     let selection = &what.selection();
+    let verify = match &arguments.command {
+        Command::Verify(verify) => Some(verify),
+        _ => None,
+    };
+
     let mut container_command = ContainerCommand {
-        reads: reads(&config, arguments.config.as_deref(), selection),
+        reads: input_paths(&config, arguments.config.as_deref(), selection),
         ..ContainerCommand::default()
     };
     container_command
         .variables
         .extend(config.clients.iter().filter_map(|client| client.password_env.clone()));
-    // There, nothing is a terminal.
-    if arguments.color == ColorWhen::Auto
-        && Style::of(&io::stdout(), arguments.color).color
-        && Style::of(&io::stderr(), arguments.color).color
-    {
+    if must_force_color(arguments.color) {
         container_command.arguments.extend(["--color".into(), "always".into()]);
     }
     container_command.arguments.extend(env::args_os().skip(1));
+
     let delivery = if is_without_registries() {
         Delivery::default()
     } else {
@@ -61,40 +64,54 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     };
     container_command.images = delivery.of_docker;
     container_command.reads.extend(delivery.files);
+
     if selection.reads_standard_input() {
         container_command.input =
             manifest::standard_input().context("standard input cannot be read")?;
     }
-    let is_fixture = matches!(&arguments.command, Command::Verify(verify) if matches!(verify.request, Some(Request::Serve)));
+    let is_fixture = verify.is_some_and(|verify| matches!(verify.request, Some(Request::Serve)));
     if !is_fixture || what.evidence != Path::new(EVIDENCE) {
         fetch_evidence(&mut container_command, what)?;
     }
-    if let Command::Verify(verify) = &arguments.command {
-        container_command.reads.extend(
-            verify.documents(&config)?.into_values().flatten().map(|document| document.path),
-        );
+    if let Some(verify) = verify {
+        let documents = verify.documents(&config)?.into_values().flatten();
+        container_command.reads.extend(documents.map(|document| document.path));
     }
-    let mut files = match &arguments.command {
-        Command::Verify(verify) => verify.report_files(),
-        Command::Demo(demo) => demo.files(),
-        _ => Vec::new(),
-    };
-    // Their folders must exist there as well. What is no file, such as `/dev/stdout`, comes with
-    // the output.
-    files.retain(|path| path.is_file());
+
+    // The folders of the output files must exist in the container as well.
+    let files = output_files(&arguments.command);
     container_command.reads.extend(files.iter().cloned());
     container_command.writes.extend(files);
-    let is_cargo_test =
-        matches!(&arguments.command, Command::Verify(verify) if verify.is_cargo_test());
+
+    let is_cargo_test = matches!(verify, Some(verify) if verify.is_cargo_test());
     let image = if is_cargo_test || !rust_steps().is_empty() {
         NodeImage::OfTestProgram
     } else {
         NodeImage::OfVersion
     };
-    let conversation = is_fixture.then(forward::conversation).transpose()?;
+    let conversation = if is_fixture { Some(forward::conversation()?) } else { None };
     let code = docker::run_in(image, &container_command, &delivery.environment, conversation)
         .map_err(anyhow::Error::from)?;
     Ok(code.unwrap_or_else(|| Exit::Interrupted.into()))
+}
+
+/// Whether `--color auto` gives colour here. It would not in the container, which has no terminal.
+fn must_force_color(color: ColorWhen) -> bool {
+    color == ColorWhen::Auto
+        && Style::of(&io::stdout(), color).color
+        && Style::of(&io::stderr(), color).color
+}
+
+/// Returns the reports and recordings that the command writes to regular files. Others, such as
+/// `/dev/stdout`, come with the container's output.
+fn output_files(command: &Command) -> Vec<PathBuf> {
+    let mut files = match command {
+        Command::Verify(verify) => verify.report_files(),
+        Command::Demo(demo) => demo.files(),
+        _ => Vec::new(),
+    };
+    files.retain(|path| path.is_file());
+    files
 }
 
 /// Lets the evidence come back from the container.
@@ -105,39 +122,44 @@ fn fetch_evidence(container_command: &mut ContainerCommand, what: &What) -> anyh
         let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
         words.splice(end_of_flags..end_of_flags, ["--evidence".into(), evidence.into()]);
     }
-    fs::create_dir_all(evidence).and_then(|()| tempfile::tempfile_in(evidence)).with_context(
-        || {
-            format!(
-                "evidence cannot be written to {}; name another folder by --evidence",
-                evidence.display()
-            )
-        },
-    )?;
+
+    let write_test = fs::create_dir_all(evidence).and_then(|()| tempfile::tempfile_in(evidence));
+    drop(write_test.with_context(|| {
+        format!(
+            "evidence cannot be written to {}; name another folder by --evidence",
+            evidence.display()
+        )
+    })?);
     container_command.writes.push(evidence.clone());
     Ok(())
 }
 
 /// Gets the images that the command needs, and shows the progress. The command itself says what is
 /// wrong with the manifests.
-fn get_images(config: &Config, what: &Selection, color: ColorWhen) -> Result<Delivery, Problem> {
+fn get_images(
+    config: &Config,
+    selection: &Selection,
+    color: ColorWhen,
+) -> Result<Delivery, Problem> {
     docker::check().map_err(anyhow::Error::from)?;
     let runtime = Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("the asynchronous runtime does not start")?;
-    let needed = match runtime.block_on(what.images(config)) {
+    let needed = match runtime.block_on(selection.images(config)) {
         Ok(needed) => needed,
         Err(problem) => {
             tracing::debug!(problem = problem.describe(), "no image goes along");
             return Ok(Delivery::default());
         }
     };
+
     let programs = Programs::new(config.built_ins, &config.images);
     let images = needed
         .images
         .into_iter()
         .filter(|(image, _)| programs.needs_pull(image))
-        .map(as_in_docker)
+        .map(|(image, policy)| as_in_docker(image, policy))
         .collect();
 
     let (events, receiver) = unbounded_channel();
@@ -152,41 +174,47 @@ fn get_images(config: &Config, what: &Selection, color: ColorWhen) -> Result<Del
     let mut delivery = delivery?;
     delivery
         .of_docker
-        .extend(needed.rarely_needed.into_iter().map(|image| as_in_docker((image, Pull::Never)).0));
+        .extend(needed.rarely_needed.into_iter().map(|image| as_in_docker(image, Pull::Never).0));
     Ok(delivery)
 }
 
 /// An image that Compose has built has another name in Docker, and no registry has it.
-fn as_in_docker((image, policy): (String, Pull)) -> (String, Pull) {
+fn as_in_docker(image: String, policy: Pull) -> (String, Pull) {
     BuiltImage::of(&image).map_or((image, policy), |built| (built.name(), Pull::Never))
 }
 
 /// The files and folders that the command reads.
-fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf> {
-    let mut all = what.reads(config);
-    all.extend(
-        file.map(Path::to_path_buf)
-            .or_else(|| Some(PathBuf::from(config_file::FILE)).filter(|path| path.is_file())),
-    );
+fn input_paths(config: &Config, config_flag: Option<&Path>, selection: &Selection) -> Vec<PathBuf> {
+    let mut paths = selection.reads(config);
+    if let Some(file) = config_flag {
+        paths.push(file.to_path_buf());
+    } else if Path::new(config_file::FILE).is_file() {
+        paths.push(PathBuf::from(config_file::FILE));
+    }
+
     let root = config.root();
     for (name, source) in &config.systems.sources {
-        all.extend(what.with_variants(name, config).iter().flat_map(|one| one.reads(config)));
-        // The config file is read there too, and needs the manifests that `--manifests` replaces.
-        all.extend(source.manifests.iter().filter(|path| path.exists()).cloned());
-        all.extend(config.systems.own.get(name).map(|system| system.features.clone()));
-        all.extend(config.named_files(name).into_iter().filter(|path| path.exists()));
+        let variants = selection.with_variants(name, config);
+        paths.extend(variants.iter().flat_map(|variant| variant.reads(config)));
+        // The config file is read in the container too, and needs the manifests that `--manifests`
+        // replaces.
+        paths.extend(source.manifests.iter().filter(|path| path.exists()).cloned());
+        paths.extend(config.systems.own.get(name).map(|system| system.features.clone()));
+        paths.extend(config.named_files(name).into_iter().filter(|path| path.exists()));
     }
-    all.extend(config.systems.features_of_base.values().cloned());
-    // What marks the root: a file in a work tree, else a folder.
-    all.extend(
-        [".git", ".git/HEAD"].map(|name| root.join(name)).into_iter().filter(|path| path.is_file()),
-    );
-    all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
-    all.extend(config.limits.keys().cloned());
-    all.extend(config.registries.authorities.iter().cloned());
-    all.extend(config.clients.iter().flat_map(config_file::login::ClientConfig::files).cloned());
+    paths.extend(config.systems.features_of_base.values().cloned());
+
+    // `.git` marks the root of the repository. It is a file in a work tree, and otherwise a folder.
+    let root_markers = [".git", ".git/HEAD"].map(|name| root.join(name));
+    paths.extend(root_markers.into_iter().filter(|path| path.is_file()));
+
+    paths
+        .extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
+    paths.extend(config.limits.keys().cloned());
+    paths.extend(config.registries.authorities.iter().cloned());
+    paths.extend(config.clients.iter().flat_map(config_file::login::ClientConfig::files).cloned());
     if home::is_checkout(Root::CURRENT) {
-        all.extend(home::CHECKOUT.map(PathBuf::from));
+        paths.extend(home::CHECKOUT.map(PathBuf::from));
     }
-    all
+    paths
 }

@@ -1,5 +1,5 @@
-//! `--keep`: what did not hold stays up until the user has seen enough; it changes neither outcomes
-//! nor the exit code.
+//! `--keep`: failed scenarios stay up until the user has inspected them. This changes neither the
+//! outcomes nor the exit code.
 
 use super::{output::print_error, session::Session};
 use crate::{
@@ -11,20 +11,21 @@ use crate::{
 use futures::future::join_all;
 use std::{env, path::Path, sync::Arc};
 
-/// Most scenarios that stay up: each is a cluster or namespaces of its own, and a person looks at
-/// one after the other.
+/// The maximum number of scenarios that stay up. Each has a cluster or namespaces of its own, and a
+/// user inspects only one at a time.
 pub(super) const MOST: usize = 4;
 
 /// Shows what stays up and how to look at it, waits until the user ends it, and takes it down.
 ///
-/// A user who interrupts the run wants everything to be gone, and waits for nothing more.
+/// If the run was interrupted, everything is removed at once.
 pub(super) fn hold(session: &Session, style: &Style) {
     let (mut kept, let_go) = session.kept();
     if session.interrupted() {
-        return session.wait_for(down(kept));
+        return session.wait_for(take_down(kept));
     }
-    let nothing = kept.is_empty();
-    let (scenarios, fronts) = session.wait_for(stays(&mut kept, &session.options));
+
+    let nothing_is_kept = kept.is_empty();
+    let (scenarios, fronts) = session.wait_for(open_access(&mut kept, &session.options));
     let staying = Staying {
         scenarios,
         let_go,
@@ -32,9 +33,10 @@ pub(super) fn hold(session: &Session, style: &Style) {
         process: node::started_by_user().or_else(|| i32::try_from(std::process::id()).ok()),
     };
     print_error(staying_text(&staying, style).trim_end());
-    if nothing {
+    if nothing_is_kept {
         return;
     }
+
     #[cfg(feature = "docker")]
     if let Some(container) = crate::targets::docker::container() {
         print_error(&format!(
@@ -44,38 +46,50 @@ pub(super) fn hold(session: &Session, style: &Style) {
     session.wait_for(session.cancel.cancelled());
     drop(fronts);
     print_error("removing the kept scenarios");
-    session.wait_for(down(kept));
+    session.wait_for(take_down(kept));
 }
 
-/// The ways to look at each, and the doors that must stay open for it.
-async fn stays(kept: &mut [Kept], options: &LoadOptions) -> (Vec<Stay>, Vec<Front>) {
-    let (mut scenarios, mut fronts) = (Vec::new(), Vec::new());
-    for kept in kept {
-        let mut ways = Vec::new();
-        if let Some((target, redis)) = kept.look().await {
-            match Front::open_with(Arc::clone(&target), &env::temp_dir(), "kept", options.clone())
-                .await
-            {
-                Ok(front) => {
-                    ways.extend(by_kubectl(&front.kubectl(), redis.as_ref()));
-                    fronts.push(front);
-                }
-                Err(error) => ways.push(Way {
-                    shows: "kubectl",
-                    command: Err(format!("{:#}", anyhow::Error::from(error))),
-                }),
-            }
-            if let Some(redis) = &redis {
-                let command = target
-                    .shell(redis)
-                    .await
-                    .map_err(|error| format!("{:#}", anyhow::Error::from(error)));
-                ways.push(Way { shows: "a shell there, as root", command });
-            }
-        }
-        scenarios.push(Stay { result: kept.result.clone(), ways });
+/// Returns the commands for inspecting each kept scenario, and the kubectl front ends that must
+/// stay open for these commands to work.
+async fn open_access(kept: &mut [Kept], options: &LoadOptions) -> (Vec<Stay>, Vec<Front>) {
+    let mut scenarios = Vec::new();
+    let mut fronts = Vec::new();
+    for scenario in kept {
+        let ways = inspection_commands(scenario, options, &mut fronts).await;
+        scenarios.push(Stay { result: scenario.result.clone(), ways });
     }
     (scenarios, fronts)
+}
+
+/// Returns the commands for one scenario, and adds its kubectl front end to `fronts`.
+async fn inspection_commands(
+    scenario: &mut Kept,
+    options: &LoadOptions,
+    fronts: &mut Vec<Front>,
+) -> Vec<Way> {
+    let Some((target, redis)) = scenario.look().await else {
+        return Vec::new();
+    };
+
+    let mut ways = Vec::new();
+    match Front::open_with(Arc::clone(&target), &env::temp_dir(), "kept", options.clone()).await {
+        Ok(front) => {
+            ways.extend(by_kubectl(&front.kubectl(), redis.as_ref()));
+            fronts.push(front);
+        }
+        Err(error) => ways.push(Way { shows: "kubectl", command: Err(with_causes(error)) }),
+    }
+
+    if let Some(redis) = &redis {
+        let command = target.shell(redis).await.map_err(with_causes);
+        ways.push(Way { shows: "a shell there, as root", command });
+    }
+    ways
+}
+
+fn with_causes(error: impl Into<anyhow::Error>) -> String {
+    let error: anyhow::Error = error.into();
+    format!("{error:#}")
 }
 
 fn by_kubectl(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<Way> {
@@ -96,7 +110,7 @@ fn by_kubectl(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<Way> {
     ways
 }
 
-/// As a shell takes it for one word.
+/// Quotes a path, if needed, so that a shell reads it as one word.
 fn quoted(path: &str) -> String {
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+:@".contains(letter);
     if path.chars().all(plain) {
@@ -106,11 +120,10 @@ fn quoted(path: &str) -> String {
     }
 }
 
-async fn down(kept: Vec<Kept>) {
-    for failure in
-        join_all(kept.into_iter().map(Kept::down)).await.into_iter().filter_map(Result::err)
-    {
-        // The kernel takes what is left, at the end of the node.
+async fn take_down(kept: Vec<Kept>) {
+    let results = join_all(kept.into_iter().map(Kept::down)).await;
+    for failure in results.into_iter().filter_map(Result::err) {
+        // The kernel removes what is left when the node ends.
         print_error(&format!("a kept scenario could not be removed: {failure}"));
     }
 }

@@ -29,13 +29,12 @@ pub(super) struct LimitFlags {
 pub(super) fn check(config: &Config) -> Result<(), Problem> {
     for (path, limits) in &config.limits {
         for name in &limits.require {
-            let unknown = |known| {
-                Problem::usage(format!(
+            if let Err(known) = name.parse::<Event>() {
+                return Err(Problem::usage(format!(
                     "config file: limits.{}.require: unknown event {name:?}; {known}",
                     path.display()
-                ))
-            };
-            name.parse::<Event>().map_err(unknown)?;
+                )));
+            }
         }
     }
     Ok(())
@@ -54,9 +53,13 @@ impl LimitFlags {
 
     /// Whether a flag or the config file limits what may be lost.
     pub(super) fn limits_loss(&self, config: &Config) -> bool {
-        let mut entries = config.limits.values().filter(|_| !self.no_config_limits);
-        self.max_loss.is_some()
-            || entries.any(|limits| !limits.require.is_empty() || limits.max_loss.is_some())
+        if self.max_loss.is_some() {
+            return true;
+        }
+        if self.no_config_limits {
+            return false;
+        }
+        config.limits.values().any(|limits| !limits.require.is_empty() || limits.max_loss.is_some())
     }
 
     /// Each limit of the command line, with its flag.
@@ -66,7 +69,8 @@ impl LimitFlags {
             .filter_map(|(flag, limit)| Some((flag, limit?)))
     }
 
-    /// The limits of one Redis, and of those that it is tested for.
+    /// Returns the limits for one Redis, including those of the workloads that it is tested for. A
+    /// flag overrides the config file, where the strictest entry wins.
     pub(super) fn of(
         &self,
         system: &str,
@@ -75,33 +79,24 @@ impl LimitFlags {
         config: &Config,
         selected: &dyn Fn(Event) -> bool,
     ) -> Limits {
-        let sets = session
-            .subjects
-            .all
-            .iter()
-            .find(|subject| subject.system.name == system)
-            .and_then(|subject| subject.sets.get());
-        let mut workloads = sets.map(|sets| sets.workloads_behind(redis)).unwrap_or_default();
-        workloads.push(redis.to_owned());
-        let is_covered =
-            |path: &Path| workloads.iter().any(|workload| covers(path, session, system, workload));
-
-        let entries =
-            config.limits.iter().filter(|(path, _)| !self.no_config_limits && is_covered(path));
-        let entries: Vec<&PathLimits> = entries.map(|(_, limits)| limits).collect();
-        let is_required = |event: Event| {
-            entries.iter().flat_map(|limits| &limits.require).any(|name| name == event.name())
+        let entries = if self.no_config_limits {
+            Vec::new()
+        } else {
+            config_entries(system, redis, session, config)
         };
+
+        let required: Vec<&String> = entries.iter().flat_map(|limits| &limits.require).collect();
+        let is_required = |event: Event| required.iter().any(|name| *name == event.name());
+        let configured_outage = entries.iter().filter_map(|limits| limits.max_outage).min();
+        let configured_loss = entries.iter().filter_map(|limits| limits.max_loss).min();
         Limits {
             require: Event::ALL
                 .iter()
                 .copied()
                 .filter(|&event| selected(event) && is_required(event))
                 .collect(),
-            max_outage: self
-                .max_outage
-                .or(entries.iter().filter_map(|limits| limits.max_outage).min()),
-            max_loss: self.max_loss.or(entries.iter().filter_map(|limits| limits.max_loss).min()),
+            max_outage: self.max_outage.or(configured_outage),
+            max_loss: self.max_loss.or(configured_loss),
         }
     }
 
@@ -115,33 +110,68 @@ impl LimitFlags {
         selected: impl Fn(Event) -> bool,
     ) {
         run.verdict.enforce(|system, redis| self.of(system, redis, session, config, &selected));
-        run.chosen_by
-            .extend(self.given().flat_map(|(flag, limit)| [flag.to_owned(), format!("{limit:?}")]));
-        run.chosen_by.extend(self.no_config_limits.then(|| "--no-config-limits".to_owned()));
+
+        for (flag, limit) in self.given() {
+            run.chosen_by.extend([flag.to_owned(), format!("{limit:?}")]);
+        }
+        if self.no_config_limits {
+            run.chosen_by.push("--no-config-limits".to_owned());
+        }
     }
+}
+
+/// Returns the `limits` of the config file whose path covers this Redis, or a workload that it is
+/// tested for.
+fn config_entries<'c>(
+    system: &str,
+    redis: &str,
+    session: &Session,
+    config: &'c Config,
+) -> Vec<&'c PathLimits> {
+    let subject = session.subjects.all.iter().find(|subject| subject.system.name == system);
+    let sets = subject.and_then(|subject| subject.sets.get());
+    let mut workloads = sets.map(|sets| sets.workloads_behind(redis)).unwrap_or_default();
+    workloads.push(redis.to_owned());
+
+    let mut entries = Vec::new();
+    for (path, limits) in &config.limits {
+        if workloads.iter().any(|workload| covers(path, session, system, workload)) {
+            entries.push(limits);
+        }
+    }
+    entries
 }
 
 /// Whether the tested manifests, or the file with the workload of this Redis, are at or below
 /// `path`.
 fn covers(path: &Path, session: &Session, system: &str, redis: &str) -> bool {
-    let is_below = |file: &Path| matches!((file.canonicalize(), path.canonicalize()), (Ok(file), Ok(path)) if file.starts_with(&path));
-    session
-        .subjects
-        .all
-        .iter()
-        .zip(&session.manifests)
-        .filter(|(subject, _)| subject.system.name == system)
-        .any(|(subject, manifests)| {
-            is_below(&subject.system.manifests)
-                || session
-                    .subjects
-                    .same
-                    .get(system)
-                    .is_some_and(|same| same.iter().any(|overlay| is_below(overlay.path())))
-                || manifests.as_ref().is_ok_and(|set| {
-                    set.objects.iter().any(|object| {
-                        object.key().to_string() == redis && is_below(&object.place.file)
-                    })
-                })
-        })
+    for (subject, manifests) in session.subjects.all.iter().zip(&session.manifests) {
+        if subject.system.name != system {
+            continue;
+        }
+
+        if is_below(&subject.system.manifests, path) {
+            return true;
+        }
+        if let Some(equal_overlays) = session.subjects.same.get(system)
+            && equal_overlays.iter().any(|overlay| is_below(overlay.path(), path))
+        {
+            return true;
+        }
+
+        let Ok(set) = manifests else { continue };
+        let mut workloads = set.objects.iter().filter(|object| object.key().to_string() == redis);
+        if workloads.any(|workload| is_below(&workload.place.file, path)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether `file` is at or below `path`. False if either does not exist.
+fn is_below(file: &Path, path: &Path) -> bool {
+    match (file.canonicalize(), path.canonicalize()) {
+        (Ok(file), Ok(path)) => file.starts_with(path),
+        _ => false,
+    }
 }

@@ -52,12 +52,14 @@ impl List {
             &arguments.config()?,
             OnBuildError::Stop,
         )?;
-        let values =
-            self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
-        let listing = Listing::of(
-            &inventory,
-            &values.chain(self.charts.charts().arguments(true)).collect::<Vec<_>>(),
-        );
+
+        let mut chart_arguments = Vec::new();
+        for file in &self.values {
+            chart_arguments.extend(["--values".to_owned(), file.display().to_string()]);
+        }
+        chart_arguments.extend(self.charts.charts().arguments(true));
+
+        let listing = Listing::of(&inventory, &chart_arguments);
         for format in LIST_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&listing, &Style::of(&io::stdout(), arguments.color)))?;
         }
@@ -65,6 +67,7 @@ impl List {
     }
 }
 
+/// Finds and loads the deployments below `paths`. The path `-` is standard input.
 pub(super) fn inventory(
     paths: &[PathBuf],
     values: &[PathBuf],
@@ -81,6 +84,7 @@ pub(super) fn inventory(
     runtime()?.block_on(Box::pin(Inventory::load(&paths, on_error, &options))).map_err(problem_of)
 }
 
+/// Starts a single-threaded Tokio runtime.
 pub(super) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -1,4 +1,7 @@
 //! Parses the command line and chooses the exit code; it decides nothing about guarantees.
+//!
+//! On the local target, commands that start pods run twice. The first process checks the arguments,
+//! then starts the same command inside the node, the sandbox in which local pods run.
 
 mod applications;
 pub(crate) mod cargo_test;
@@ -129,26 +132,33 @@ pub fn main() -> ExitCode {
     }
     logging();
     open_files::raise();
-    panics::caught(|| {
-        parse(env::args_os()).map_or_else(ExitCode::from, |arguments| arguments.outside())
-    })
-    .unwrap_or(Exit::Bug.into())
+
+    let run = || match parse(env::args_os()) {
+        Ok(arguments) => arguments.dispatch(),
+        Err(exit) => ExitCode::from(exit),
+    };
+    panics::caught(run).unwrap_or(Exit::Bug.into())
 }
 
-/// What the node does: the same command once more, now for real.
-fn within(arguments: Vec<OsString>) -> ExitCode {
+/// The `main` of the process inside the node, which gets the same arguments and runs the command.
+fn main_in_node(arguments: Vec<OsString>) -> ExitCode {
     logging();
-    let run = || {
-        parse(iter::once(OsString::from("redis-conformance")).chain(arguments))
-            .map_or_else(|exit| exit, |arguments| arguments.within())
+
+    let command_line = iter::once(OsString::from("redis-conformance")).chain(arguments);
+    let run = || match parse(command_line) {
+        Ok(arguments) => arguments.execute(),
+        Err(exit) => exit,
     };
     panics::caught(run).unwrap_or(Exit::Bug).into()
 }
 
+/// Parses a command line. For an error, `--help` or `--version`, it prints the text and returns the
+/// exit code as `Err`.
 fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Arguments, Exit> {
     let arguments: Vec<OsString> = arguments.collect();
     Arguments::try_parse_from(&arguments).map_err(|error| {
-        // Then the mistake is in another argument, and the fixture needs no other program.
+        // The request to serve was understood, so the mistake is in another argument, and the
+        // fixture need not try another program.
         if arguments.iter().any(|argument| Request::Serve.is_written_as(argument)) {
             reply(&Message::Accepted);
         }
@@ -156,7 +166,7 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Arguments, Exit> {
         if arguments.iter().any(|argument| Request::is_argument(argument)) {
             reply_failed(error.to_string().trim_start_matches("error: ").trim_end());
         }
-        // Help and version are answers; a reader who has gone away is no error.
+        // Clap returns help and version as errors too. A closed pipe is ignored.
         if error.print().is_err() {
             tracing::debug!("the answer could not be printed");
         }
@@ -168,16 +178,18 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Arguments, Exit> {
 }
 
 impl Arguments {
-    /// Commands that run something are checked here and done in the node; the others are done here.
-    fn outside(&self) -> ExitCode {
+    /// Runs the command. One that starts pods is only checked here, and then handed to its target.
+    fn dispatch(&self) -> ExitCode {
         let style = Style::of(&io::stdout(), self.color);
-        let done = match &self.command {
+        let outcome = match &self.command {
             Command::Verify(verify) if verify.dry_run => verify.dry_run(self).map(Into::into),
-            Command::Verify(verify) => verify.check(self).and_then(|what| self.run(&what)),
+            Command::Verify(verify) => {
+                verify.check(self).and_then(|what| self.run_on_target(&what))
+            }
             Command::Mutate(mutate) => mutate
                 .check(self)
-                .and_then(|()| self.run(&mutate.what.or_everything(&self.config()?))),
-            Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what())),
+                .and_then(|()| self.run_on_target(&mutate.what.or_everything(&self.config()?))),
+            Command::Demo(demo) => demo.check(self).and_then(|()| self.run_on_target(&demo.what())),
             Command::Gate(gate) => gate.run(self).map(Into::into),
             Command::Fix(fix) => fix.run(self).map(Into::into),
             Command::Check(check) => check.run(self).map(Into::into),
@@ -188,7 +200,7 @@ impl Arguments {
             Command::Images(images::Images { action: images::Action::Ls }) => {
                 images::list(self).map(Into::into)
             }
-            Command::Images(_) => self.config().and_then(|_| enter()),
+            Command::Images(_) => self.config().and_then(|_| enter_node()),
             Command::Steps(steps) => steps.run(self, &style).map(|()| Exit::Conformant.into()),
             Command::Schema(schema) => schema.run().map(|()| Exit::Conformant.into()),
             Command::Doctor => doctor::run(self, &style).map(Into::into),
@@ -198,7 +210,8 @@ impl Arguments {
             }
             Command::Man => completions::manual().map(|()| Exit::Conformant.into()),
         };
-        match done {
+
+        match outcome {
             Ok(code) => code,
             Err(problem) => {
                 if self.fail(&problem) == Exit::Unusable {
@@ -209,30 +222,32 @@ impl Arguments {
         }
     }
 
-    /// On this machine it is done in the node, elsewhere here.
-    fn run(&self, what: &What) -> Result<ExitCode, Problem> {
+    /// Executes the command where its target needs it: in Docker, in the node, or, for a cluster,
+    /// in this process.
+    fn run_on_target(&self, what: &What) -> Result<ExitCode, Problem> {
         #[cfg(feature = "docker")]
         if what.place.is_in_docker() {
             return in_docker::run(self, what);
         }
         if !what.place.is_local() {
-            return Ok(self.within().into());
+            return Ok(self.execute().into());
         }
-        enter()
+        enter_node()
     }
 
-    fn within(&self) -> Exit {
-        let done = match &self.command {
+    /// Does the work of a command that [`Self::dispatch`] has checked.
+    fn execute(&self) -> Exit {
+        let outcome = match &self.command {
             Command::Verify(verify) => verify.run(self),
             Command::Mutate(mutate) => mutate.run(self),
             Command::Demo(demo) => demo.run(self),
             Command::Images(images) => images.run(self),
             _ => Err(Problem::usage("only verify, mutate, demo and images run in the node")),
         };
-        done.unwrap_or_else(|problem| self.fail(&problem))
+        outcome.unwrap_or_else(|problem| self.fail(&problem))
     }
 
-    /// Tells the user, and the caller if there is one.
+    /// Reports the problem to the user, and to the calling program if there is one.
     fn fail(&self, problem: &Problem) -> Exit {
         if matches!(&self.command, Command::Verify(verify) if verify.request.is_some()) {
             reply_failed(&problem.causes());
@@ -250,8 +265,8 @@ impl Arguments {
     }
 }
 
-/// Does the same command in the node.
-fn enter() -> Result<ExitCode, Problem> {
+/// Starts the same command inside the node, and returns its exit code.
+fn enter_node() -> Result<ExitCode, Problem> {
     node::enter(env::args_os().skip(1).collect()).map_err(|error| anyhow::Error::from(error).into())
 }
 
@@ -265,12 +280,13 @@ fn reply(message: &Message) {
     }
 }
 
+/// Prints the problem, and returns its exit code.
 fn describe(problem: &Problem) -> Exit {
     print_error(&problem.describe());
     problem.exit
 }
 
-/// Debug output of our own, for our own bugs: `REDIS_CONFORMANCE_LOG=debug`.
+/// Sets up the debug output of this program: `REDIS_CONFORMANCE_LOG=debug`.
 fn logging() {
     let Some(levels) = env::var("REDIS_CONFORMANCE_LOG").ok().filter(|levels| !levels.is_empty())
     else {
@@ -282,7 +298,8 @@ fn logging() {
              `warn,redis_conformance=debug`",
         );
     };
-    // The finest output of this library has whole messages, with the passwords of tenants.
+
+    // The trace output of rmcp has whole messages, with the passwords of tenants.
     let has_messages = filter_fn(|metadata| {
         *metadata.level() == Level::TRACE && metadata.target().starts_with("rmcp")
     });

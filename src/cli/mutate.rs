@@ -1,4 +1,8 @@
 //! `mutate`: breaks each guarantee on purpose and checks that its scenarios notice.
+//!
+//! A mutant is a deliberately broken variant of the manifests. The built-in systems come with their
+//! own mutants. A system from the config file gets general mistakes, and targeted mutants that are
+//! derived from its scenarios.
 
 use super::{
     Arguments, Problem, headings,
@@ -17,7 +21,7 @@ use crate::{
     },
     report::{Style, mutation_run_json, mutation_run_text, nearby},
     scenario::{
-        case::Case,
+        case::{Case, Subject},
         run::{Challenge, Experiment, Experiments, Keeping, Targeted, Trial, add_other_findings},
         selection::near,
     },
@@ -79,61 +83,53 @@ enum TableFormat {
 }
 
 impl Mutate {
-    /// Finds out, before anything starts, what would make the run useless.
+    /// Checks the names of the systems and mutants before anything starts.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
         let config = arguments.config()?;
-        let selection = self.what(&config).selection();
+        let selection = self.effective_selection(&config).selection();
         selection.check_applications()?;
+
         let (own, others): (Vec<_>, Vec<_>) = selection
             .names(&config)?
             .into_iter()
             .partition(|name| config.systems.own.contains_key(name));
-        if !own.is_empty() && !others.is_empty() && !selection.names_given().is_empty() {
+        let is_mixed = !own.is_empty() && !others.is_empty();
+        if is_mixed && !selection.names_given().is_empty() {
             return Err(Problem::usage(format!(
                 "{} is your own system and {} is not; mutate them in separate runs",
                 own[0], others[0]
             )));
         }
-        let (specific, general) = (
-            BUILT_INS.mutants().map(|mutant| mutant.name),
-            MISTAKES.iter().map(|mistake| mistake.mutant.name),
-        );
-        let specific: Vec<&str> = specific.collect();
-        let mut known: Vec<&str> = general.clone().filter(|_| !own.is_empty()).collect();
-        known.extend(specific.iter().filter(|_| !others.is_empty()));
-        known.extend(
-            self.mutants
-                .iter()
-                .map(String::as_str)
-                .filter(|name| !own.is_empty() && Targeted::may_be_called(name)),
-        );
-        let is_unknown = |wanted: &&String| {
-            !known.contains(&wanted.as_str()) && !specific.contains(&wanted.as_str())
-        };
-        let Some(wanted) = self.mutants.iter().find(is_unknown) else { return Ok(()) };
-        if general.clone().any(|name| name == wanted) {
-            return Err(Problem::usage(format!(
-                "{wanted} is a mistake for a system of the config file; name one: mutate SYSTEM"
-            )));
+
+        let mut available: Vec<&str> = Vec::new();
+        if !own.is_empty() {
+            available.extend(MISTAKES.iter().map(|mistake| mistake.mutant.name));
         }
-        let near = near(wanted, known.iter().copied());
-        let hint = if near.is_empty() {
-            known.join(", ")
-        } else {
-            format!("did you mean {}?", near.join(" or "))
-        };
-        Err(Problem::usage(format!("there is no mutant {wanted}; {hint}")))
+        if !others.is_empty() {
+            available.extend(BUILT_INS.mutants().map(|mutant| mutant.name));
+        }
+        if !own.is_empty() {
+            // `check_targeted_names` checks these once the manifests are read.
+            let wanted = self.mutants.iter().map(String::as_str);
+            available.extend(wanted.filter(|name| Targeted::may_be_called(name)));
+        }
+
+        for wanted in self.mutants.iter().map(String::as_str) {
+            let is_built_in = BUILT_INS.mutants().any(|mutant| mutant.name == wanted);
+            if !is_built_in && !available.contains(&wanted) {
+                return Err(unknown_mutant(wanted, &available));
+            }
+        }
+        Ok(())
     }
 
-    /// What is tested. A team's systems run the applications of the config file, as in `verify`.
-    fn what(&self, config: &Config) -> What {
+    /// Returns the selection flags with their defaults filled in. A team's systems run the
+    /// applications of the config file, as in `verify`.
+    fn effective_selection(&self, config: &Config) -> What {
         let mut what = self.what.or_everything(config);
-        what.applications = if what
-            .selection()
-            .names_given()
-            .iter()
-            .all(|name| config.systems.own.contains_key(name))
-        {
+        let has_only_own_systems =
+            what.selection().names_given().iter().all(|name| config.systems.own.contains_key(name));
+        what.applications = if has_only_own_systems {
             config.run_applications.clone()
         } else {
             Some(BUILT_INS.systems().filter_map(BuiltIn::worker).map(str::to_owned).collect())
@@ -141,14 +137,15 @@ impl Mutate {
         what
     }
 
-    fn takes(&self, mutant: &mutants::Mutant) -> bool {
+    /// Whether `--mutant` selects this mutant. Without the flag, all are selected.
+    fn selects(&self, mutant: &mutants::Mutant) -> bool {
         self.mutants.is_empty() || self.mutants.iter().any(|name| name == mutant.name)
     }
 
-    /// Runs within the node.
+    /// Tries the mutants. On the local target, this is called inside the node.
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = arguments.config()?;
-        let what = self.what(&config);
+        let what = self.effective_selection(&config);
         let mut session = Session::open(
             &what,
             &config,
@@ -166,12 +163,15 @@ impl Mutate {
             session.close()?;
             return Err(problem);
         }
+
         let mut run = self.run_experiments(&session, &trials, &challenges);
         run.mutation.baseline.exemptions =
             self.what.selection().exemptions(&session.subjects, &config);
 
         let took = session.finish();
-        notes.iter().for_each(|note| print_error(&format!("note: {note}")));
+        for note in &notes {
+            print_error(&format!("note: {note}"));
+        }
         let closed = session.close();
         print(&self.report(&run, took, arguments))?;
         print_error(&format!("evidence: {evidence}"));
@@ -183,7 +183,7 @@ impl Mutate {
     fn select_mutants(&self, session: &Session, config: &Config) -> Vec<Trial> {
         let selection = self.what.selection();
         let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| {
-            selection.takes(mutant.guarantee) && self.takes(mutant)
+            selection.takes(mutant.guarantee) && self.selects(mutant)
         });
         trials.retain(|trial| !is_exempt(config, &trial.system, trial.mutant.guarantee));
         // A team's id may equal that of a built-in guarantee.
@@ -200,46 +200,51 @@ impl Mutate {
     fn select_mistakes(&self, session: &Session, config: &Config) -> Vec<Challenge> {
         let selection = self.what.selection();
         let mistakes: Vec<&Mistake> =
-            MISTAKES.iter().filter(|mistake| self.takes(&mistake.mutant)).collect();
-        let is_target_in_use = self.what.place.target == "cluster";
+            MISTAKES.iter().filter(|mistake| self.selects(&mistake.mutant)).collect();
+        let names_targeted_mutant = self.mutants.iter().any(|name| Targeted::may_be_called(name));
+        let has_mutants = !mistakes.is_empty() || names_targeted_mutant;
+
         let mut challenges = Vec::new();
-        for subject in session
-            .subjects
-            .all
-            .iter()
-            .filter(|subject| config.systems.own.contains_key(&subject.system.name))
-        {
+        for subject in &session.subjects.all {
+            if !config.systems.own.contains_key(&subject.system.name) {
+                continue;
+            }
+
             let mut cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| {
                 selection.takes(guarantee)
             });
             cases.retain(|case| !is_exempt(config, &subject.system.name, &case.guarantee));
-            if cases.is_empty()
-                || mistakes.is_empty()
-                    && !self.mutants.iter().any(|name| Targeted::may_be_called(name))
-            {
-                continue;
+            if has_mutants && !cases.is_empty() {
+                challenges.push(self.challenge_for(session, subject, cases, &mistakes));
             }
-            let cases = session.wait_for(Case::for_each_redis(cases));
-            challenges.push(match session.wait_for(subject.manifests()) {
-                Ok(set) => {
-                    // They are numbered among all cases, so that a selection changes no name.
-                    let all = session.wait_for(Case::for_each_redis(Case::of(
-                        std::slice::from_ref(subject),
-                        1,
-                        |_, _| true,
-                    )));
-                    let mut targeted = Targeted::of(&all, &set);
-                    targeted.retain(|targeted| {
-                        cases.iter().any(|case| case.guarantee == targeted.original.guarantee)
-                            && self.takes(targeted.mutant)
-                    });
-                    Challenge::new(set, cases, &mistakes, targeted, is_target_in_use)
-                }
-                // Its baseline reports why the manifests cannot be built.
-                Err(_) => Challenge::new(Arc::default(), cases, &[], Vec::new(), is_target_in_use),
-            });
         }
         challenges
+    }
+
+    /// Combines the selected cases of one system with the mistakes and its targeted mutants.
+    fn challenge_for(
+        &self,
+        session: &Session,
+        subject: &Arc<Subject>,
+        cases: Vec<Case>,
+        mistakes: &[&'static Mistake],
+    ) -> Challenge {
+        let is_target_in_use = self.what.place.target == "cluster";
+        let cases = session.wait_for(Case::for_each_redis(cases));
+        let Ok(set) = session.wait_for(subject.manifests()) else {
+            // The baseline reports why the manifests cannot be built.
+            return Challenge::new(Arc::default(), cases, &[], Vec::new(), is_target_in_use);
+        };
+
+        // Targeted mutants are numbered among all cases, so that a selection changes no name.
+        let all_cases = Case::of(std::slice::from_ref(subject), 1, |_, _| true);
+        let all_cases = session.wait_for(Case::for_each_redis(all_cases));
+        let mut targeted = Targeted::of(&all_cases, &set);
+        targeted.retain(|targeted| {
+            cases.iter().any(|case| case.guarantee == targeted.original.guarantee)
+                && self.selects(targeted.mutant)
+        });
+        Challenge::new(set, cases, mistakes, targeted, is_target_in_use)
     }
 
     /// The names of targeted mutants are known only once the manifests are read.
@@ -249,11 +254,11 @@ impl Mutate {
             .flat_map(Challenge::mutant_names)
             .chain(BUILT_INS.mutants().map(|mutant| mutant.name))
             .collect();
-        match self
+        let unknown = self
             .mutants
             .iter()
-            .find(|name| Targeted::may_be_called(name) && !known.contains(&name.as_str()))
-        {
+            .find(|name| Targeted::may_be_called(name) && !known.contains(&name.as_str()));
+        match unknown {
             Some(name) => Err(Problem::usage(format!(
                 "the selected guarantees have no mutant {name}; a run without --mutant lists \
                  theirs"
@@ -268,28 +273,33 @@ impl Mutate {
         trials: &[Trial],
         challenges: &[Challenge],
     ) -> MutationRun {
-        let of_mutants = trials.iter().map(|trial| trial as &dyn Experiment);
-        let of_mistakes = challenges.iter().map(|challenge| challenge as &dyn Experiment);
-        let mut experiments = Experiments::new(of_mutants.chain(of_mistakes), session);
+        let mutant_experiments = trials.iter().map(|trial| trial as &dyn Experiment);
+        let mistake_experiments = challenges.iter().map(|challenge| challenge as &dyn Experiment);
+        let mut experiments =
+            Experiments::new(mutant_experiments.chain(mistake_experiments), session);
         let mut run = MutationRun::default();
         run.mistakes.scope = self.scope();
         run.mutation.baseline.scenarios = experiments.run_baseline(self.baseline == Baseline::Skip);
-        let is_whole = self.what.selection().guarantees.is_empty();
+
+        let has_all_guarantees = self.what.selection().guarantees.is_empty();
         for challenge in challenges {
             session.wait_for(add_other_findings(
                 &mut run.mutation.baseline,
                 challenge.subject(),
                 session.redactor(),
-                is_whole,
+                has_all_guarantees,
             ));
         }
+
         experiments.run_changes(&mut run);
         run.mutation.baseline.remarks = session.provider().remarks();
         run
     }
 
     fn scope(&self) -> Scope {
-        match (self.what.selection().guarantees.is_empty(), self.mutants.is_empty()) {
+        let has_all_guarantees = self.what.selection().guarantees.is_empty();
+        let has_all_mutants = self.mutants.is_empty();
+        match (has_all_guarantees, has_all_mutants) {
             (false, true) => Scope::Guarantees,
             (true, false) => Scope::Mistakes,
             (false, false) => Scope::Selected,
@@ -309,12 +319,29 @@ impl Mutate {
     }
 }
 
+/// Returns the error for a `--mutant` that is not among the `available` names.
+fn unknown_mutant(wanted: &str, available: &[&str]) -> Problem {
+    if MISTAKES.iter().any(|mistake| mistake.mutant.name == wanted) {
+        return Problem::usage(format!(
+            "{wanted} is a mistake for a system of the config file; name one: mutate SYSTEM"
+        ));
+    }
+
+    let similar = near(wanted, available.iter().copied());
+    let hint = if similar.is_empty() {
+        available.join(", ")
+    } else {
+        format!("did you mean {}?", similar.join(" or "))
+    };
+    Problem::usage(format!("there is no mutant {wanted}; {hint}"))
+}
+
 fn is_exempt(config: &Config, system: &str, guarantee: &str) -> bool {
     config.systems.exemptions.iter().any(|exemption| exemption.covers(system, guarantee))
 }
 
-/// Whether a mutant is worth trying on the manifests of its trial. Those that the user has named
-/// get all that can apply.
+/// Whether a mutant is worth trying on the manifests of its trial. Manifests that the user has
+/// named (`is_named`) get every mutant that can apply.
 fn fits_its_manifests(trial: &Trial, session: &Session, is_named: bool) -> bool {
     let case = &trial.baseline[0];
     // No application of the user's starts without --run-applications.
@@ -324,7 +351,9 @@ fn fits_its_manifests(trial: &Trial, session: &Session, is_named: bool) -> bool 
     if has_example_worker(&trial.system) && !is_named {
         return false;
     }
-    match (case.tagged_event().map(|event| event.spec().needs), &trial.mutant.change) {
+
+    let needs = case.tagged_event().map(|event| event.spec().needs);
+    match (needs, &trial.mutant.change) {
         (Some(Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore), _) => {
             let mut limited = BUILT_INS
                 .systems()

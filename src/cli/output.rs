@@ -1,4 +1,4 @@
-//! Writes to standard output and error; a reader who has gone away is no error.
+//! Writes to standard output and error; a closed pipe is not an error.
 
 use super::Problem;
 use crate::report::inert;
@@ -8,8 +8,8 @@ use std::io::{self, Write};
 /// Writes to standard output.
 ///
 /// # Errors
-/// When the text is lost for another reason than a reader who has gone away: a report on a full
-/// disk must not look whole.
+/// When writing fails for any reason but a closed pipe: a report on a full disk must not look
+/// complete.
 pub(super) fn print(text: &str) -> Result<(), Problem> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {

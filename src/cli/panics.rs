@@ -1,4 +1,5 @@
-//! Bugs of ours: a panic is caught, written down with its backtrace, and ends with exit code 70.
+//! Handles panics. A panic in this crate is a bug: it is written to a file with its backtrace, and
+//! the program exits with 70.
 
 use super::output::print_error;
 use crate::{
@@ -21,11 +22,11 @@ use std::{
 /// Where a backtrace goes: the run's evidence once there is one.
 static FOLDER: Mutex<Option<PathBuf>> = Mutex::new(None);
 
-/// There was a panic, even if it was caught.
+/// Whether there was a panic, even if it was caught.
 static ANY: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
-    /// No code of a team runs on this thread.
+    /// Whether this thread runs only our code, and none of the user's steps.
     static IS_CLAIMED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -49,12 +50,12 @@ pub(super) fn any() -> bool {
     ANY.load(Ordering::Relaxed)
 }
 
-/// From now on backtraces go there.
+/// Sets the folder to which backtraces are written.
 pub(super) fn keep_in(folder: PathBuf) {
     *FOLDER.lock().unwrap_or_else(PoisonError::into_inner) = Some(folder);
 }
 
-/// Runs `work`; `None` when it panicked, which has been reported then.
+/// Runs `work`. Returns `None` if it panicked; the panic has then been reported.
 pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Option<T> {
     claim_thread();
     panic::set_hook(Box::new(report));
@@ -65,11 +66,13 @@ pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Option<T> {
 
 fn report(panic: &PanicHookInfo<'_>) {
     let at = panic.location().map(ToString::to_string).unwrap_or_default();
-    if rust_steps().iter().any(|step| !is_our_source(step.location.file())) && !is_ours(&at) {
+    let has_user_steps = rust_steps().iter().any(|step| !is_our_source(step.location.file()));
+    if has_user_steps && !is_ours(&at) {
         // Its message may hold a password, so only the report has it.
         record_panic(panic);
         return print_error(&format!("your code panicked at {at}"));
     }
+
     ANY.store(true, Ordering::Relaxed);
     let words = panic.payload_as_str().unwrap_or("a panic without words");
     let arguments =
@@ -79,9 +82,11 @@ fn report(panic: &PanicHookInfo<'_>) {
         crate::base::build::VERSION,
         Backtrace::force_capture()
     );
+
     let folder =
         FOLDER.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(env::temp_dir);
     let path = folder.join(format!("redis-conformance-panic-{}.txt", process::id()));
+
     print_error(&format!("bug: {words} (at {at})"));
     match fs::write(&path, &text) {
         Ok(()) => print_error(&format!(
@@ -99,13 +104,14 @@ fn report(panic: &PanicHookInfo<'_>) {
 
 /// The arguments without the values of `--set`. Users attach the file to public bug reports.
 fn without_values(arguments: impl Iterator<Item = String>) -> Vec<String> {
+    let mut shown = Vec::new();
     let mut follows_flag = false;
-    let shown = |argument: String| {
-        let is_value = std::mem::replace(&mut follows_flag, argument == "--set")
-            || argument.starts_with("--set=");
-        if is_value { REDACTED.to_owned() } else { argument }
-    };
-    arguments.map(shown).collect()
+    for argument in arguments {
+        let is_value = follows_flag || argument.starts_with("--set=");
+        follows_flag = argument == "--set";
+        shown.push(if is_value { REDACTED.to_owned() } else { argument });
+    }
+    shown
 }
 
 #[cfg(test)]

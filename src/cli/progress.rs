@@ -1,4 +1,4 @@
-//! What a command in the node shows while it runs, and how the user ends it early.
+//! Shows the progress of a run, and cancels the run on Ctrl-C or another termination signal.
 
 use crate::{
     report::{ColorWhen, Event, Progress, Screen, Style, show},
@@ -18,7 +18,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Like a signal, it is one for the process.
+/// Cancels the run. Like a signal, it applies to the whole process.
 static INTERRUPT: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
 /// Shows events until the last one, on a thread of its own: a terminal that blocks must not stop
@@ -41,13 +41,14 @@ pub(super) fn waits_sent(
 ) -> anyhow::Result<JoinHandle<()>> {
     on_thread(
         runtime,
-        show(events, Waits(Progress::new(Style::PLAIN, Instant::now())), io::stdout()),
+        show(events, WaitReporter(Progress::new(Style::PLAIN, Instant::now())), io::stdout()),
     )
 }
 
-struct Waits(Progress);
+/// A screen that emits only the reminders of a long wait, as messages for the calling program.
+struct WaitReporter(Progress);
 
-impl Screen for Waits {
+impl Screen for WaitReporter {
     fn take(&mut self, event: Event, now: Instant) -> Vec<String> {
         self.0.take(event, now);
         Vec::new()
@@ -83,12 +84,12 @@ pub(super) fn interrupt() {
     INTERRUPT.cancel();
 }
 
-/// Cancelled by [`interrupt`].
+/// Returns a token that is cancelled by [`interrupt`].
 pub(super) fn interruption() -> CancellationToken {
     INTERRUPT.child_token()
 }
 
-/// Cancelled by the first signal that asks for the end, such as that of Ctrl-C.
+/// Returns a token that is cancelled by the first SIGINT, SIGTERM or SIGHUP, or by [`interrupt`].
 pub(super) fn cancelled_by_signals(
     runtime: &Runtime,
     events: &UnboundedSender<Event>,
@@ -97,7 +98,8 @@ pub(super) fn cancelled_by_signals(
     let _entered = runtime.enter();
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
         let mut signals = signal(kind).context("signals cannot be handled")?;
-        let (cancel, events) = (cancel.clone(), events.clone());
+        let cancel = cancel.clone();
+        let events = events.clone();
         runtime.spawn(async move {
             if signals.recv().await.is_some() {
                 cancel.cancel();

@@ -7,7 +7,7 @@ use crate::{
 use clap::Args;
 use std::collections::BTreeMap;
 
-// Each means the same as its part of a request.
+// Each flag means the same as the matching field of a `Request`.
 #[derive(Debug, Args)]
 pub(super) struct ReleasedFlags {
     #[arg(long, hide = true)]
@@ -34,12 +34,10 @@ pub(super) struct ReleasedFlags {
 
 impl ReleasedFlags {
     pub(super) fn comparison(&self) -> Comparison {
-        let (uses, unchanged, releases) =
-            (self.uses.clone(), self.unchanged.clone(), self.render.clone());
         Comparison {
-            uses,
-            unchanged,
-            releases,
+            uses: self.uses.clone(),
+            unchanged: self.unchanged.clone(),
+            releases: self.render.clone(),
             is_old_supplied: self.from_supplied,
             ..Comparison::default()
         }

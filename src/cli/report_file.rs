@@ -8,7 +8,7 @@ use std::{
     path::PathBuf,
 };
 
-/// `junit=report.xml`.
+/// A value of `--report`, such as `junit=report.xml`.
 #[derive(Debug)]
 pub(super) struct ReportFile<T: 'static> {
     pub(super) format: &'static Format<T>,
@@ -22,7 +22,6 @@ impl<T> Clone for ReportFile<T> {
 }
 
 impl<T> ReportFile<T> {
-    /// A report of that format.
     pub(super) fn of(format: &'static Format<T>, path: PathBuf) -> Self {
         Self { format, path }
     }
@@ -30,14 +29,14 @@ impl<T> ReportFile<T> {
     /// Finds out before a run whether the file can be written.
     ///
     /// # Errors
-    /// It cannot.
+    /// The file cannot be opened for writing.
     pub(super) fn check(&self) -> Result<(), Problem> {
         let opened = File::options().create(true).append(true).open(&self.path);
         opened.with_context(|| format!("the report {} cannot be written", self.path.display()))?;
         Ok(())
     }
 
-    /// Writes it.
+    /// Renders `subject` without colours, and writes it to the file.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -51,23 +50,28 @@ impl<T> ReportFile<T> {
     }
 }
 
-/// Reads the value of `--report`, which names one of these formats, such as the example.
+/// Returns the parser for a `--report` value with one of these formats. Its error shows `example`.
 pub(super) fn among<T>(
     formats: &'static [Format<T>],
     example: &'static str,
 ) -> impl Fn(&str) -> Result<ReportFile<T>, String> + Clone {
-    move |text| {
-        let known = || formats.iter().map(|format| format.name).collect::<Vec<_>>().join(", ");
-        let (name, path) = text.split_once('=').ok_or_else(|| {
-            format!("write FORMAT=FILE, such as {example}; formats are {}", known())
-        })?;
-        let format = formats
-            .iter()
-            .find(|format| format.name == name)
-            .ok_or_else(|| format!("there is no format {name}; formats are {}", known()))?;
-        if path.is_empty() {
-            return Err(format!("name a file: {name}=FILE"));
-        }
-        Ok(ReportFile { format, path: path.into() })
+    move |text| parse_report(text, formats, example)
+}
+
+fn parse_report<T>(
+    text: &str,
+    formats: &'static [Format<T>],
+    example: &str,
+) -> Result<ReportFile<T>, String> {
+    let known = || formats.iter().map(|format| format.name).collect::<Vec<_>>().join(", ");
+    let Some((name, path)) = text.split_once('=') else {
+        return Err(format!("write FORMAT=FILE, such as {example}; formats are {}", known()));
+    };
+    let Some(format) = formats.iter().find(|format| format.name == name) else {
+        return Err(format!("there is no format {name}; formats are {}", known()));
+    };
+    if path.is_empty() {
+        return Err(format!("name a file: {name}=FILE"));
     }
+    Ok(ReportFile { format, path: path.into() })
 }

@@ -1,4 +1,8 @@
-//! A run within the node: evidence, progress and signals around the executor.
+//! The state of one run of `verify`, `mutate` or `demo`: its evidence folder, progress display,
+//! signal handling and target.
+//!
+//! A command opens a [`Session`], runs cases with it, calls `finish` to end the progress display,
+//! and calls `close` to clean up the target.
 
 use super::{
     Problem, panics,
@@ -46,7 +50,7 @@ pub(super) struct Session {
     runner: Runner,
     runtime: Runtime,
     progress: Option<JoinHandle<()>>,
-    /// Cancelled when the user wants the end: by Ctrl-C, or another signal that asks for it.
+    /// Cancelled by Ctrl-C or another termination signal.
     pub(super) cancel: CancellationToken,
 }
 
@@ -75,8 +79,8 @@ impl Session {
         Self::open_for(what, config, show, keep, keeping, |_| None)
     }
 
-    /// The same for a run whose cases are known, which gets no larger cluster than they need.
-    /// `planned` is called before the target starts.
+    /// Like [`Self::open`], for a run whose cases are known, which gets no larger cluster than they
+    /// need. `planned` returns these cases, and is called before the target starts.
     pub(super) fn open_for(
         what: &What,
         config: &Config,
@@ -89,14 +93,17 @@ impl Session {
         let keeping = keeping.with_late_cleanup();
         let (events, receiver) = unbounded_channel();
         let provider = target::provider(&what.place, config, keep, events.clone())?;
+
         let clock = Clock::start();
         let (id, store) = what.open_evidence(Contents::Scenarios, clock)?;
         panics::keep_in(store.folder().to_path_buf());
+
         let runtime =
             Builder::new_multi_thread().enable_all().on_thread_start(panics::claim_thread).build();
         let runtime = runtime.context("the asynchronous runtime does not start")?;
         let progress = show(&runtime, receiver)?;
         let cancel = cancelled_by_signals(&runtime, &events)?;
+
         let runner = Runner {
             provider,
             jobs: what.jobs(),
@@ -119,6 +126,7 @@ impl Session {
             progress: Some(progress),
             cancel,
         };
+
         let prepared = session.read_manifests(what, config).and_then(|()| {
             if let Some(cases) = planned(&session) {
                 session.announce(&session.demand(&cases));
@@ -130,6 +138,7 @@ impl Session {
             session.finish();
             return Err(problem);
         }
+
         session.manifests = session
             .subjects
             .all
@@ -139,27 +148,30 @@ impl Session {
         Ok(session)
     }
 
-    /// Ends the run before anything starts if manifests cannot be read: no guarantee can then be
-    /// tested.
+    /// Loads the selected systems. Fails if manifests cannot be read, because no guarantee can then
+    /// be tested.
     fn read_manifests(&mut self, what: &What, config: &Config) -> Result<(), Problem> {
-        let (selection, spare) = (what.selection(), self.folder().join("sources"));
-        let subjects = self.wait_for(
-            self.cancel.run_until_cancelled(Box::pin(selection.subjects(config, &spare))),
-        );
-        self.subjects = subjects.ok_or_else(Problem::interrupted)??;
+        let selection = what.selection();
+        let sources_folder = self.folder().join("sources");
+        let loading = Box::pin(selection.subjects(config, &sources_folder));
+        let Some(subjects) = self.wait_for(self.cancel.run_until_cancelled(loading)) else {
+            return Err(Problem::interrupted());
+        };
+        self.subjects = subjects?;
+
         for subject in &self.subjects.all {
-            if let Some(error) = hiding_definitions(&subject.system, subject.options.root())
-                .map_err(anyhow::Error::from)?
-                .into_iter()
-                .next()
-            {
+            let definition_errors = hiding_definitions(&subject.system, subject.options.root())
+                .map_err(anyhow::Error::from)?;
+            if let Some(error) = definition_errors.into_iter().next() {
                 return Err(anyhow::Error::from(error).into());
             }
+
             if let Err(error) = self.wait_for(subject.manifests())
                 && !error.is_a_finding()
             {
                 return Err(anyhow::Error::new(error).into());
             }
+
             subject.teach_secrets(self.runner.store.redactor());
             if let Some(Err(error)) = self.wait_for(subject.old()) {
                 return Err(anyhow::Error::new(error)
@@ -170,34 +182,40 @@ impl Session {
         Ok(())
     }
 
-    /// Gets ready what all cases share; what is there of it when that fails, or is interrupted, is
-    /// taken back.
+    /// Prepares the part of the target that all cases share. If that fails, it is cleaned up here.
+    /// After an interruption, [`Self::close`] cleans it up.
     fn prepare(&mut self, what: &What) -> Result<(), Problem> {
         if self.subjects.all.is_empty() {
             return Ok(());
         }
+
         let provider = &self.runner.provider;
-        let (store, trees) = (
-            &self.runner.store,
-            Vec::from_iter(what.selection().with.into_iter().chain(what.selection().manifests())),
-        );
+        let store = &self.runner.store;
+        let mut trees = what.selection().with;
+        trees.extend(what.selection().manifests());
         let prepare = Box::pin(async {
             provider.prepare(&self.id, store.folder()).await?;
-            for subject in self.subjects.all.iter_mut().filter(|_| !what.place.is_local()) {
-                *subject = operators::resolve(subject, provider.as_ref(), &trees, store.redactor())
-                    .await?;
+            if !what.place.is_local() {
+                for subject in &mut self.subjects.all {
+                    *subject =
+                        operators::resolve(subject, provider.as_ref(), &trees, store.redactor())
+                            .await?;
+                }
             }
             anyhow::Ok(())
         });
-        let prepared =
-            self.runtime.block_on(self.cancel.run_until_cancelled(prepare)).unwrap_or(Ok(()));
-        prepared.map_err(|error| match self.runtime.block_on(provider.finish()) {
-            Ok(()) => error.into(),
-            Err(left) => error.context(format!("{left:#}")).into(),
-        })
+
+        let prepared = self.runtime.block_on(self.cancel.run_until_cancelled(prepare));
+        let Some(Err(error)) = prepared else {
+            return Ok(());
+        };
+        match self.runtime.block_on(provider.finish()) {
+            Ok(()) => Err(error.into()),
+            Err(left) => Err(error.context(format!("{left:#}")).into()),
+        }
     }
 
-    /// What these cases need of a cluster.
+    /// Returns the resources that these cases need of a cluster.
     pub(super) fn demand(&self, cases: &[Case]) -> Demand {
         self.wait_for(Demand::of(cases, self.runner.jobs))
     }
@@ -213,13 +231,13 @@ impl Session {
         }
     }
 
-    /// Tries the cases, and gives their results in the same order.
+    /// Runs the cases, and returns their results in the same order.
     pub(super) fn try_cases(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
         self.try_cases_reporting(purpose, cases, &|_, _| Limits::default(), &mut |_, _| {})
     }
 
-    /// The same, and passes each result to `finished` as it comes. It must not call
-    /// [`Self::wait_for`].
+    /// Like [`Self::try_cases`], and passes each result to `finished` as it comes. `finished` must
+    /// not call [`Self::wait_for`].
     pub(super) fn try_cases_reporting(
         &self,
         purpose: Purpose,
@@ -230,15 +248,8 @@ impl Session {
         if self.subjects.all.is_empty() {
             return Vec::new();
         }
-        let name = |case: &Case| match case.tagged_event() {
-            Some(event) => event
-                .alias()
-                .filter(|_| self.wait_for(case.subject.is_of_compose()))
-                .unwrap_or(event.name())
-                .to_owned(),
-            None => case.guarantee.clone(),
-        };
-        let selected = cases.iter().map(name).collect();
+
+        let selected = cases.iter().map(|case| self.display_name(case)).collect();
         let started = Event::RunStarted {
             run_id: self.id.clone(),
             purpose,
@@ -246,6 +257,7 @@ impl Session {
             jobs: self.runner.jobs,
         };
         send(&self.runner.events, started);
+
         let mut results = LocalSet::new()
             .block_on(&self.runtime, self.runner.run_reporting(cases, limits, finished));
         // A side check can kill a mutant.
@@ -255,10 +267,21 @@ impl Session {
         results
     }
 
-    /// Lets everything go on for a moment before something is broken, so that viewers see the
-    /// difference.
-    pub(super) fn take_time(&mut self, calm: Duration) {
-        self.runner.calm = calm;
+    /// Returns the name of the case's event, or else the id of its guarantee. For Compose, an event
+    /// goes by its alias.
+    fn display_name(&self, case: &Case) -> String {
+        let Some(event) = case.tagged_event() else {
+            return case.guarantee.clone();
+        };
+        match event.alias() {
+            Some(alias) if self.wait_for(case.subject.is_of_compose()) => alias.to_owned(),
+            _ => event.name().to_owned(),
+        }
+    }
+
+    /// Sets how long the healthy system runs before a fault, so that viewers see the difference.
+    pub(super) fn take_time(&mut self, pause: Duration) {
+        self.runner.calm = pause;
     }
 
     /// Sends an event to the display.
@@ -266,7 +289,7 @@ impl Session {
         send(&self.runner.events, event);
     }
 
-    /// What the scenarios came to, with what the reader must know of the run as a whole.
+    /// Combines the results of the scenarios with the remarks on the whole run.
     pub(super) fn verdict(&self, scenarios: Vec<ScenarioResult>) -> Verdict {
         let remarks = self
             .provider()
@@ -297,29 +320,32 @@ impl Session {
 
     /// Released types carry remarks as text, so each source keeps those that it gave.
     fn kind_of(&self, remark: &str) -> RemarkKind {
-        let shown = |text: &str| self.redactor().text(text);
-        if self
-            .options
-            .trust
-            .refusals()
+        let redact = |text: &str| self.redactor().text(text);
+
+        let refusals = self.options.trust.refusals();
+        if refusals
             .iter()
-            .any(|refusal| remark.contains(refusal) || remark.contains(&shown(refusal)))
+            .any(|refusal| remark.contains(refusal) || remark.contains(&redact(refusal)))
         {
             return RemarkKind::Refusal;
         }
-        if let Some(replacement) =
-            self.provider().replacements().into_iter().find(|one| shown(&one.remark) == remark)
-        {
-            return if replacement.pull_failed {
+
+        let replacement = self
+            .provider()
+            .replacements()
+            .into_iter()
+            .find(|replacement| redact(&replacement.remark) == remark);
+        match replacement {
+            Some(replacement) if replacement.pull_failed => {
                 RemarkKind::FailedPull { image: replacement.image }
-            } else {
-                RemarkKind::StandIn
-            };
+            }
+            Some(_) => RemarkKind::StandIn,
+            None if remark == POLLED_LIMITS => RemarkKind::StandIn,
+            None => RemarkKind::Note,
         }
-        if remark == POLLED_LIMITS { RemarkKind::StandIn } else { RemarkKind::Note }
     }
 
-    /// The run with all that a report says of it.
+    /// Builds the description of the finished run, from which reports are made.
     pub(super) fn run(
         &self,
         what: &What,
@@ -346,23 +372,21 @@ impl Session {
     /// Where each system comes from. Call it before the scenarios run: files may change meanwhile.
     pub(super) fn origins(&self, what: &What) -> Vec<Origin> {
         let selection = what.selection();
-        let origins = self.subjects.all.iter().map(|subject| {
-            let own = selection.of_system(&subject.system.name, &subject.config);
-            Origin::of(
-                &subject.system,
-                &subject.options,
-                own.manifests.iter().chain(own.shared_files()),
-            )
-        });
-        origins.collect()
+        let mut origins = Vec::new();
+        for subject in &self.subjects.all {
+            let of_system = selection.of_system(&subject.system.name, &subject.config);
+            let files = of_system.manifests.iter().chain(of_system.shared_files());
+            origins.push(Origin::of(&subject.system, &subject.options, files));
+        }
+        origins
     }
 
-    /// Waits for what must be known before cases are tried.
+    /// Blocks on a future, using the session's runtime.
     pub(super) fn wait_for<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(future)
     }
 
-    /// What the reader must know of the systems as a whole; once, however many it is true of.
+    /// Returns the redacted remarks on the systems, without duplicates.
     pub(super) fn remarks(&self) -> BTreeSet<String> {
         let Subjects { all, same, remarks, .. } = &self.subjects;
         let same = same.iter().filter_map(|(name, same)| same_redis(name, same));
@@ -381,19 +405,21 @@ impl Session {
         let replacements = self.provider().replacements();
         replacements
             .iter()
-            .filter(|one| one.pull_failed)
-            .map(|one| self.redactor().text(&one.remark))
+            .filter(|replacement| replacement.pull_failed)
+            .map(|replacement| self.redactor().text(&replacement.remark))
             .collect()
     }
 
-    /// Gives the remarks of the run so far, on any thread.
+    /// Returns a function that gives the remarks of the run so far, on any thread.
     pub(super) fn remarks_so_far(&self) -> impl Fn() -> BTreeSet<String> + Send + Sync + use<> {
-        let (provider, subjects) = (Arc::clone(&self.runner.provider), self.subjects.all.clone());
-        let (first, redactor) = (self.remarks(), self.redactor().clone());
+        let provider = Arc::clone(&self.runner.provider);
+        let subjects = self.subjects.all.clone();
+        let initial = self.remarks();
+        let redactor = self.redactor().clone();
         move || {
             let later =
                 subjects.iter().flat_map(|subject| subject.remarks()).chain(provider.remarks());
-            later.map(|remark| redactor.text(&remark)).chain(first.iter().cloned()).collect()
+            later.map(|remark| redactor.text(&remark)).chain(initial.iter().cloned()).collect()
         }
     }
 
@@ -401,7 +427,7 @@ impl Session {
         self.runner.store.redactor()
     }
 
-    /// Where cases run.
+    /// Returns the provider of the targets on which cases run.
     pub(super) fn provider(&self) -> &dyn Provider {
         self.runner.provider.as_ref()
     }
@@ -411,12 +437,13 @@ impl Session {
         self.cancel.is_cancelled()
     }
 
-    /// What stays up, and how many scenarios that did not hold were taken down for want of room.
+    /// Returns the scenarios that `--keep` left running, and the number of failed scenarios that
+    /// were removed because of its limit.
     pub(super) fn kept(&self) -> (Vec<Kept>, usize) {
         (self.runner.keeping.take(), self.runner.keeping.let_go())
     }
 
-    /// Takes the progress from the terminal; the run's wall time.
+    /// Ends the progress display, and returns the run's wall time.
     pub(super) fn finish(&mut self) -> Duration {
         send(&self.runner.events, Event::RunFinished);
         if self.progress.take().is_some_and(|progress| progress.join().is_err()) {
@@ -425,11 +452,11 @@ impl Session {
         self.clock.elapsed()
     }
 
-    /// Takes back what all cases shared, and ends what runs in the background: tasks of targets
-    /// that are down; nothing of the verdict depends on them any more.
+    /// Cleans up the part of the target that all cases shared, and stops the background tasks.
+    /// These belong to targets that are down, so the verdict no longer depends on them.
     ///
     /// # Errors
-    /// Something stays.
+    /// When something could not be removed.
     pub(super) fn close(self) -> Result<(), Problem> {
         let cleaned = self.runtime.block_on(self.runner.keeping.clean_up());
         let finished = self.runtime.block_on(self.runner.provider.finish());

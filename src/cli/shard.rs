@@ -1,5 +1,5 @@
-//! `--shard K/N`: splits the guarantees and events between several runs. It reads nothing of the
-//! machine, so all runs agree.
+//! `--shard K/N`: splits the guarantees and events between several runs. The split does not
+//! depend on the machine, so all runs agree on it.
 
 use super::Problem;
 use crate::{
@@ -18,8 +18,8 @@ use std::{
 /// Only test programs read it. `verify` must not: `gate`, `fix` and other tests start it with their
 /// environment.
 const VARIABLE: &str = "REDIS_CONFORMANCE_SHARD";
-/// What kind runs at once on two cores. It is fixed, because the jobs of a matrix may have
-/// different machines.
+/// The number of pods that kind runs at once on two cores. It is fixed, because the jobs of a CI
+/// matrix may have different machines.
 const PODS_AT_ONCE: usize = 4;
 
 /// One of several runs. Numbers begin at 1.
@@ -33,12 +33,15 @@ impl FromStr for Shard {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let shard = text.split_once('/').and_then(|(number, count)| {
-            Some(Self { number: number.parse().ok()?, count: count.parse().ok()? })
-        });
-        shard
-            .filter(|shard| (1..=shard.count).contains(&shard.number))
-            .ok_or("expected K/N with K from 1 to N, such as 2/3")
+        const EXPECTED: &str = "expected K/N with K from 1 to N, such as 2/3";
+
+        let (number, count) = text.split_once('/').ok_or(EXPECTED)?;
+        let number: usize = number.parse().map_err(|_| EXPECTED)?;
+        let count: usize = count.parse().map_err(|_| EXPECTED)?;
+        if !(1..=count).contains(&number) {
+            return Err(EXPECTED);
+        }
+        Ok(Self { number, count })
     }
 }
 
@@ -48,7 +51,7 @@ impl fmt::Display for Shard {
     }
 }
 
-/// The flag that the variable of a test program stands for. An empty variable counts as unset.
+/// Returns the `--shard` flag that [`VARIABLE`] stands for. An empty variable counts as unset.
 pub(super) fn flag_of_variable() -> Result<Option<String>, Problem> {
     let Some(value) = env::var_os(VARIABLE).filter(|value| !value.is_empty()) else {
         return Ok(None);
@@ -60,50 +63,50 @@ pub(super) fn flag_of_variable() -> Result<Option<String>, Problem> {
     Ok(Some(format!("--shard={shard}")))
 }
 
-/// What stays together: a system with one of its guarantees, or a deployment with one event.
-type Unit = (String, String);
+/// A group of cases that stays in one shard: a system with one of its guarantees, or a deployment
+/// with one event. It holds the name of the system and the id of the test.
+type ShardUnit = (String, String);
 
-fn unit(case: &Case) -> Unit {
+fn unit(case: &Case) -> ShardUnit {
     (case.subject.system.name.clone(), case.test_id().to_owned())
 }
 
 /// The load of the ordinary scenarios, and that of the variants. Each is balanced, because
 /// `cargo test` runs only one of the two.
-type Load = [u128; 2];
+type ShardLoad = [u128; 2];
 
-/// Which units one shard has.
+/// The assignment of units to shards, from the view of one shard.
 pub(super) struct Split {
     shard: Shard,
     /// The number of each unit's shard.
-    numbers: BTreeMap<Unit, usize>,
-    /// What this run could not read. A run that can read it splits differently.
+    numbers: BTreeMap<ShardUnit, usize>,
+    /// A warning if this run could not read some manifests. A run that can splits differently.
     pub(super) unread: Option<String>,
 }
 
 impl Split {
-    /// Splits the cases that the files give, before a target or a filter of tests has a say. `None`
-    /// if there are none.
+    /// Splits the cases that the files give, before a target or a test filter removes any. Returns
+    /// `None` if there are no cases.
     pub(super) async fn of(shard: Shard, cases: &[Case]) -> Option<Self> {
-        let (mut loads, mut unread) = (BTreeMap::<Unit, Load>::new(), None);
-        for case in cases {
-            loads.entry(unit(case)).or_default()[usize::from(case.is_tagged(VARIANT))] +=
-                load_of(case).await;
-            let error = case.subject.manifests().await.err().filter(|error| !error.is_a_finding());
-            let untested = case
-                .subject
-                .untested()
-                .iter()
-                .find(|untested| case.is_generic() && !untested.needs_operator);
-            let name = untested
-                .map(|untested| &untested.subject)
-                .or(error.map(|_| &case.subject.system.name));
-            unread = unread.or_else(|| {
-                name.map(|name| {
-                    format!("{name} cannot be tested, so other shards may split differently")
-                })
-            });
+        if cases.is_empty() {
+            return None;
         }
-        (!loads.is_empty()).then(|| Self { shard, numbers: assign(loads, shard.count), unread })
+
+        let mut loads = BTreeMap::<ShardUnit, ShardLoad>::new();
+        let mut unread = None;
+        for case in cases {
+            let load = load_of(case).await;
+            let [ordinary, variants] = loads.entry(unit(case)).or_default();
+            if case.is_tagged(VARIANT) {
+                *variants += load;
+            } else {
+                *ordinary += load;
+            }
+
+            let warning = unread_warning(case).await;
+            unread = unread.or(warning);
+        }
+        Some(Self { shard, numbers: assign(loads, shard.count), unread })
     }
 
     /// For a run that has no case until an operator has made its objects.
@@ -121,21 +124,44 @@ impl Split {
             .collect()
     }
 
-    /// What the verdict must know of the cases of the `others`.
+    /// Describes this shard for the verdict. `others` are the cases of the other shards.
     pub(super) async fn scope(&self, others: &[Case]) -> ShardScope {
         let mut elsewhere = BTreeSet::new();
         for case in others {
             let Some(event) = case.tagged_event() else { continue };
-            let roles = case.subject.needed().await.ok().map(|(set, _)| Roles::of(&set));
-            let redis = roles.and_then(|roles| {
-                Some(roles.redis.get(case.redis.unwrap_or(0))?.server.id.workload.to_string())
-            });
-            elsewhere.insert((case.subject.system.name.clone(), redis.unwrap_or_default(), event));
+            let redis = redis_workload(case).await.unwrap_or_default();
+            elsewhere.insert((case.subject.system.name.clone(), redis, event));
         }
+
         let is_empty = self.shard.number != 1
             && !self.numbers.values().any(|number| *number == self.shard.number);
         ShardScope { name: self.shard.to_string(), is_empty, elsewhere }
     }
+}
+
+/// Returns a warning if the manifests of the case, or a part of them, could not be read.
+async fn unread_warning(case: &Case) -> Option<String> {
+    let is_unreadable = case.subject.manifests().await.is_err_and(|error| !error.is_a_finding());
+    let untested = case
+        .subject
+        .untested()
+        .iter()
+        .find(|untested| case.is_generic() && !untested.needs_operator);
+
+    let name = match untested {
+        Some(untested) => &untested.subject,
+        None if is_unreadable => &case.subject.system.name,
+        None => return None,
+    };
+    Some(format!("{name} cannot be tested, so other shards may split differently"))
+}
+
+/// Returns the workload of the Redis that the case tests, if the manifests show it.
+async fn redis_workload(case: &Case) -> Option<String> {
+    let (set, _) = case.subject.needed().await.ok()?;
+    let roles = Roles::of(&set);
+    let redis = roles.redis.get(case.redis.unwrap_or(0))?;
+    Some(redis.server.id.workload.to_string())
 }
 
 /// The expected milliseconds, times the pods that the case takes of a small cluster. Never 0, so
@@ -151,18 +177,21 @@ async fn load_of(case: &Case) -> u128 {
 
 /// Gives each unit a shard: the longest first, each to the shard that has least of its kind of
 /// load.
-fn assign<U: Ord>(loads: BTreeMap<U, Load>, count: usize) -> BTreeMap<U, usize> {
-    let mut shards: Vec<Load> = vec![[0; 2]; count.min(loads.len())];
+fn assign<U: Ord>(loads: BTreeMap<U, ShardLoad>, count: usize) -> BTreeMap<U, usize> {
+    let mut shards: Vec<ShardLoad> = vec![[0; 2]; count.min(loads.len())];
     let mut units = Vec::from_iter(loads);
     units.sort_by_key(|(_, [ordinary, variants])| Reverse(ordinary + variants));
+
     let mut numbers = BTreeMap::new();
     for (unit, [ordinary, variants]) in units {
-        let least = shards
-            .iter_mut()
-            .zip(1..)
-            .min_by_key(|(sum, _)| (sum[0] * ordinary + sum[1] * variants, sum[0] + sum[1]));
-        if let Some((sum, number)) = least {
-            *sum = [sum[0] + ordinary, sum[1] + variants];
+        let least_loaded = shards.iter_mut().zip(1..).min_by_key(|(load, _)| {
+            let [shard_ordinary, shard_variants] = **load;
+            let load_of_same_kind = shard_ordinary * ordinary + shard_variants * variants;
+            (load_of_same_kind, shard_ordinary + shard_variants)
+        });
+        if let Some(([shard_ordinary, shard_variants], number)) = least_loaded {
+            *shard_ordinary += ordinary;
+            *shard_variants += variants;
             numbers.insert(unit, number);
         }
     }

@@ -52,11 +52,11 @@ pub(super) struct Steps {
 
     /// Format of the list. `cucumber` is a file for Cucumber's language server.
     #[arg(long, value_name = "FORMAT", default_value = "text")]
-    format: Format,
+    format: StepsFormat,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Format {
+enum StepsFormat {
     Text,
     Json,
     Cucumber,
@@ -75,30 +75,30 @@ pub(super) struct Listed {
 
 /// The built-in steps in reading order.
 pub(super) fn built_in() -> Vec<Listed> {
-    let mut all: Vec<Listed> = Vec::new();
+    let mut steps: Vec<Listed> = Vec::new();
     for phrase in phrases(BUILT_INS) {
-        if let Some(known) = all.iter_mut().find(|known| known.expression == phrase.expression) {
+        if let Some(known) = steps.iter_mut().find(|known| known.expression == phrase.expression) {
             known.keywords.push(phrase.keyword);
             continue;
         }
-        let (is_general, Phrase { keyword, expression, explanation, topic, place }) =
-            (phrase.is_general(), phrase);
-        let place = format!("{}:{}", place.file.display(), place.line);
-        all.push(Listed {
+
+        let is_general = phrase.is_general();
+        let Phrase { keyword, expression, explanation, topic, place } = phrase;
+        steps.push(Listed {
             keywords: vec![keyword],
             expression,
             explanation: explanation.into(),
             topic,
             is_general,
-            place,
+            place: format!("{}:{}", place.file.display(), place.line),
         });
     }
-    all
+    steps
 }
 
-/// The definitions of the systems in the config file. Someone who looks a step up may have a
-/// feature that is not finished.
-fn own(arguments: &Arguments) -> Vec<Listed> {
+/// Returns the steps that the systems of the config file define. An error is only a warning,
+/// because a user who looks up a step may have an unfinished feature.
+fn defined_in_features(arguments: &Arguments) -> Vec<Listed> {
     let Ok(config) = arguments.config() else {
         eprintln!(
             "warning: your own steps are not listed, because the config file has an error; \
@@ -106,12 +106,13 @@ fn own(arguments: &Arguments) -> Vec<Listed> {
         );
         return Vec::new();
     };
-    let mut all = Vec::new();
+
+    let mut steps = Vec::new();
     for (name, system) in &config.systems.own {
-        match Document::read_all(&system.features)
-            .and_then(|documents| definitions::of(&documents, Root::CURRENT))
-        {
-            Ok(found) => all.extend(found.into_iter().map(|definition| Listed {
+        let defined = Document::read_all(&system.features)
+            .and_then(|documents| definitions::of(&documents, Root::CURRENT));
+        match defined {
+            Ok(defined) => steps.extend(defined.into_iter().map(|definition| Listed {
                 place: format!("{}:{}", definition.place.file.display(), definition.place.line),
                 keywords: vec!["Given", "When", "Then"],
                 expression: definition.expression,
@@ -122,11 +123,11 @@ fn own(arguments: &Arguments) -> Vec<Listed> {
             Err(error) => eprintln!("warning: the steps of {name} are not listed: {error}"),
         }
     }
-    all
+    steps
 }
 
 /// The steps that a test program has in Rust.
-fn in_rust() -> impl Iterator<Item = Listed> {
+fn defined_in_rust() -> impl Iterator<Item = Listed> {
     rust_steps().iter().map(|step| Listed {
         keywords: vec![step.keyword_name()],
         expression: step.expression.clone(),
@@ -137,18 +138,24 @@ fn in_rust() -> impl Iterator<Item = Listed> {
     })
 }
 
-/// The types of parameters with forms that these steps use, also within other parameters.
+/// Returns the parameter types that these steps use, directly or within other parameters. Types
+/// without a list of forms are left out.
 pub(super) fn parameters(steps: &[Listed]) -> Vec<&'static Type> {
-    let (mut texts, mut names): (Vec<&str>, _) =
-        (steps.iter().map(|step| step.expression.as_str()).collect(), BTreeSet::new());
-    while let Some(text) = texts.pop() {
+    let mut unsearched: Vec<&str> = steps.iter().map(|step| step.expression.as_str()).collect();
+    let mut names = BTreeSet::new();
+    while let Some(text) = unsearched.pop() {
         let used = GRAMMAR.0.iter().filter(|kind| text.contains(&format!("{{{}}}", kind.name)));
-        texts.extend(used.filter(|kind| names.insert(kind.name)).flat_map(|kind| kind.forms));
+        for kind in used {
+            if names.insert(kind.name) {
+                unsearched.extend(kind.forms);
+            }
+        }
     }
+
     GRAMMAR.0.iter().filter(|kind| !kind.forms.is_empty() && names.contains(kind.name)).collect()
 }
 
-/// The forms of a parameter for people.
+/// Returns the forms of a parameter for display. The empty form is shown as "nothing".
 pub(super) fn forms(kind: &Type, quoted: impl Fn(&str) -> String) -> Vec<String> {
     kind.forms
         .iter()
@@ -158,29 +165,32 @@ pub(super) fn forms(kind: &Type, quoted: impl Fn(&str) -> String) -> Vec<String>
 
 impl Steps {
     pub(super) fn run(&self, arguments: &Arguments, style: &Style) -> Result<(), Problem> {
-        let found: Vec<Listed> = built_in()
+        let steps: Vec<Listed> = built_in()
             .into_iter()
-            .chain(own(arguments))
-            .chain(in_rust())
-            .filter(|step| self.takes(step))
+            .chain(defined_in_features(arguments))
+            .chain(defined_in_rust())
+            .filter(|step| self.selects(step))
             .collect();
-        if found.is_empty() {
+        if steps.is_empty() {
             let words = self.words.join(" ");
             return Err(Problem::usage(format!(
                 "no step contains {words:?}; `redis-conformance steps --all` lists all steps"
             )));
         }
+
         print(&match self.format {
-            Format::Text => self.render(&found, style),
-            Format::Json => format!("{:#}\n", as_json(&found)),
-            Format::Cucumber => as_typescript(&found),
+            StepsFormat::Text => self.render(&steps, style),
+            StepsFormat::Json => format!("{:#}\n", as_json(&steps)),
+            StepsFormat::Cucumber => as_typescript(&steps),
         })
     }
 
-    fn takes(&self, step: &Listed) -> bool {
+    /// Whether the step has all search words. Without words, `--all` decides.
+    fn selects(&self, step: &Listed) -> bool {
         if self.words.is_empty() {
             return self.all || step.is_general;
         }
+
         let forms = GRAMMAR.choices(&step.expression).concat().join(" ");
         let text = format!(
             "{} {} {} {} {forms}",
@@ -194,53 +204,61 @@ impl Steps {
     }
 
     fn render(&self, steps: &[Listed], style: &Style) -> String {
-        let (mut text, quiet) =
-            (String::new(), |text: &str| style.paint(Paint::Quiet, below(text, style.width)));
-        for of_topic in steps.chunk_by(|one, other| one.topic == other.topic) {
+        let mut text = String::new();
+        for topic_steps in steps.chunk_by(|left, right| left.topic == right.topic) {
             let gap = if text.is_empty() { "" } else { "\n" };
-            let _ = writeln!(text, "{gap}{}", of_topic[0].topic);
-            for Listed { keywords, expression, explanation, place, .. } in of_topic {
-                let explanation = if explanation.is_empty() {
-                    String::new()
-                } else {
-                    quiet(explanation).to_string()
-                };
-                let _ = writeln!(
-                    text,
-                    "  {} {expression}{explanation}",
-                    style.paint(Paint::Good, keywords.join("/"))
-                );
-                if self.places {
-                    let _ = writeln!(text, "{INDENT}{}", style.paint(Paint::Quiet, place));
-                }
+            let _ = writeln!(text, "{gap}{}", topic_steps[0].topic);
+            for step in topic_steps {
+                self.render_step(step, style, &mut text);
             }
         }
+
         for (number, kind) in parameters(steps).into_iter().enumerate() {
             let title = if number == 0 { "\nParameters\n" } else { "" };
-            let _ = writeln!(
-                text,
-                "{title}  {{{}}}{}",
-                kind.name,
-                quiet(&forms(kind, str::to_owned).join(" | "))
-            );
+            let choices = detail(&forms(kind, str::to_owned).join(" | "), style);
+            let _ = writeln!(text, "{title}  {{{}}}{choices}", kind.name);
         }
+
         if !self.all && self.words.is_empty() {
             text.push_str("\n`redis-conformance steps --all` also lists the special steps.\n");
         }
         text
     }
+
+    fn render_step(&self, step: &Listed, style: &Style, text: &mut String) {
+        let Listed { keywords, expression, explanation, place, .. } = step;
+        let keywords = style.paint(Paint::Good, keywords.join("/"));
+        let explanation =
+            if explanation.is_empty() { String::new() } else { detail(explanation, style) };
+        let _ = writeln!(text, "  {keywords} {expression}{explanation}");
+        if self.places {
+            let _ = writeln!(text, "{INDENT}{}", style.paint(Paint::Quiet, place));
+        }
+    }
+}
+
+/// Formats dimmed text that goes below a step or a parameter.
+fn detail(text: &str, style: &Style) -> String {
+    style.paint(Paint::Quiet, below(text, style.width))
 }
 
 fn as_json(steps: &[Listed]) -> Value {
-    let step = |step: &Listed| {
-        let Listed { keywords, expression, explanation, topic, is_general, .. } = step;
-        json!({ "keywords": keywords, "expression": expression, "explanation": explanation, "topic": topic, "general": is_general })
-    };
+    let steps: Value = steps.iter().map(step_as_json).collect();
     let own_types = GRAMMAR.0.iter().filter(|kind| !OF_CUCUMBER.contains(&kind.name));
-    let parameters = own_types.map(
-        |kind| json!({ "name": kind.name, "regexp": GRAMMAR.pattern(kind), "forms": kind.forms }),
-    );
-    json!({ "schema": 1, "steps": Value::from_iter(steps.iter().map(step)), "parameters": Value::from_iter(parameters) })
+    let parameters: Value = own_types
+        .map(|kind| json!({ "name": kind.name, "regexp": GRAMMAR.pattern(kind), "forms": kind.forms }))
+        .collect();
+    json!({ "schema": 1, "steps": steps, "parameters": parameters })
+}
+
+fn step_as_json(step: &Listed) -> Value {
+    json!({
+        "keywords": step.keywords,
+        "expression": step.expression,
+        "explanation": step.explanation,
+        "topic": step.topic,
+        "general": step.is_general
+    })
 }
 
 /// Step definitions without code, from which the language server learns the steps.
@@ -254,31 +272,32 @@ fn as_typescript(steps: &[Listed]) -> String {
     }
     for step in steps {
         let _ = writeln!(text, "\n// {}", step.explanation);
-        // Each form appears once, so that it is offered. The expression itself matches all
-        // combinations.
-        let choices = GRAMMAR.choices(&step.expression);
-        let variations = choices
-            .iter()
-            .enumerate()
-            .flat_map(|(number, forms)| forms.iter().map(move |form| (number, *form)));
-        let spelled = |(number, form)| {
-            GRAMMAR.spelled(
-                &step.expression,
-                |other, forms| if other == number { form } else { forms[0] },
-            )
-        };
-        for expression in
-            variations.map(spelled).chain([step.expression.clone()]).collect::<BTreeSet<_>>()
-        {
+        for expression in spellings(&step.expression) {
             let _ = writeln!(text, "{}({}, () => {{}});", step.keywords[0], json!(expression));
         }
     }
     text
 }
 
-/// The text on lines of its own, none of them longer than `width`.
+/// Returns the expression, which matches all combinations of forms, and one spelling for each form
+/// of each parameter, so that an editor offers the form.
+fn spellings(expression: &str) -> BTreeSet<String> {
+    let mut spellings = BTreeSet::from([expression.to_owned()]);
+    for (varied, forms) in GRAMMAR.choices(expression).iter().enumerate() {
+        for form in forms.iter().copied() {
+            // All other parameters get their first form.
+            spellings.insert(GRAMMAR.spelled(expression, |parameter, its_forms| {
+                if parameter == varied { form } else { its_forms[0] }
+            }));
+        }
+    }
+    spellings
+}
+
+/// Wraps the text into indented lines no longer than `width`. Each line begins with a line break.
 fn below(text: &str, width: Option<usize>) -> String {
-    let (mut lines, mut free) = (String::new(), 0);
+    let mut lines = String::new();
+    let mut free = 0;
     for word in text.split(' ') {
         let length = word.chars().count() + 1;
         if length > free {

@@ -31,13 +31,13 @@ pub(super) struct What {
     /// A path is a repository, a folder, a file, a kustomization, a Helm chart (also oci://… or
     /// REPO/CHART), a Docker Compose file or `-` for standard input. A system is mcp, agentsmith,
     /// aikernel or one from the config file.
-    #[arg(value_name = "SYSTEM|PATH", value_parser = given::<String>)]
+    #[arg(value_name = "SYSTEM|PATH", value_parser = parse_path::<String>)]
     names: Vec<String>,
 
     /// Test these manifests instead of the system's own.
     ///
     /// Repeat it for several Compose files or plain manifests.
-    #[arg(long, value_name = "DIR", value_parser = given::<PathBuf>, help_heading = headings::MANIFESTS)]
+    #[arg(long, value_name = "DIR", value_parser = parse_path::<PathBuf>, help_heading = headings::MANIFESTS)]
     manifests: Vec<PathBuf>,
 
     /// Also apply these manifests, such as Secrets from another folder.
@@ -98,30 +98,60 @@ pub(super) struct What {
     pub(super) trust: Trust,
 }
 
-/// A path from the command line, on which `-` is standard input.
-fn given<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
+/// Parses a name or path from the command line, on which `-` is standard input.
+fn parse_path<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
     Ok(T::from(if text == "-" { STANDARD_INPUT } else { text }))
 }
 
+/// Returns the default of `--jobs` for a target.
 pub(super) fn jobs(place: &Place) -> u16 {
     let cores =
         available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
     match place.target.as_str() {
-        // They wait more than they work, and share one disk: the more there are, the likelier a
-        // Sentinel waits two seconds for it, and then takes part in no failover for thirty. With 16
-        // for each core that happened now and then.
+        // Pods wait more than they work, but share one disk. The more there are, the likelier a
+        // Sentinel waits two seconds for the disk, and then takes part in no failover for thirty.
+        // With 16 pods per core that happened now and then.
         "local" | "docker" => cores.saturating_mul(JOBS_PER_CORE).clamp(4, 64),
-        // Others work there too.
+        // The cluster has other users.
         "cluster" => cores.saturating_add(1).clamp(2, 8),
-        // Its nodes work on these cores for each pod: two scenarios fill a core, and more of them
-        // only wait for each other.
+        // The cluster's nodes run on this machine's cores. Two scenarios fill a core, and more of
+        // them only wait for each other.
         _ => cores.saturating_mul(2).clamp(2, 16),
     }
 }
 
+/// Returns the existing paths that the config file names, as command-line arguments. A path inside
+/// another one is left out.
+fn configured_paths(config: &Config) -> Vec<String> {
+    let system_paths = config.systems.sources.values().filter_map(|source| source.manifests.last());
+    let by_real_path: BTreeMap<PathBuf, &PathBuf> = config
+        .limits
+        .keys()
+        .chain(system_paths)
+        .filter(|path| path.exists())
+        .map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path))
+        .collect();
+
+    let mut arguments = Vec::new();
+    for (real_path, path) in &by_real_path {
+        let is_nested =
+            real_path.ancestors().skip(1).any(|parent| by_real_path.contains_key(parent));
+        if is_nested {
+            continue;
+        }
+
+        // Without `./`, a path with the name of a system would select that system.
+        let path = path.display().to_string();
+        let is_system = config.systems.own.contains_key(&path) || BUILT_INS.find(&path).is_some();
+        arguments.push(if is_system { format!("./{path}") } else { path });
+    }
+    arguments
+}
+
 impl What {
-    /// The same, or where no system was named all that come with the product, one of them for the
-    /// generic features as well. If the config file gives manifests to some of them, only those.
+    /// Returns a copy that, if no system was named, selects all built-in systems, and manifests for
+    /// the generic features as well. If the config file gives manifests to some built-in systems,
+    /// it selects only those.
     pub(super) fn or_everything(&self, config: &Config) -> Self {
         if !self.names.is_empty() {
             return self.clone();
@@ -167,7 +197,9 @@ impl What {
         let root = self.evidence_root()?;
         let id = reserve_run(&root, clock)?;
         let store = Store::open_for(contents, &root, &id, clock)?;
-        store.warnings().iter().for_each(|warning| print_error(&format!("warning: {warning}")));
+        for warning in store.warnings() {
+            print_error(&format!("warning: {warning}"));
+        }
         Ok((id, store))
     }
 
@@ -175,39 +207,33 @@ impl What {
         self.jobs.unwrap_or_else(|| jobs(&self.place)).into()
     }
 
-    /// The same for the current folder, if it names nothing and the config file has no system.
+    /// Returns a copy that selects the current folder, if nothing was named and the config file has
+    /// no system.
     pub(super) fn or_here(&self, config: &Config) -> Self {
-        let is_open =
-            self.names.is_empty() && self.manifests.is_empty() && config.systems.sources.is_empty();
-        Self { names: if is_open { vec![".".into()] } else { self.names.clone() }, ..self.clone() }
+        if self.names_nothing() && config.systems.sources.is_empty() {
+            self.with_names(vec![".".into()])
+        } else {
+            self.clone()
+        }
     }
 
-    /// The same for all systems and paths of the config file, if it names nothing.
+    /// Returns a copy that selects all systems and paths of the config file, if nothing was named.
     pub(super) fn or_configured(&self, config: &Config) -> Self {
-        if !self.names.is_empty() || !self.manifests.is_empty() {
+        if !self.names_nothing() {
             return self.clone();
         }
-        let of_systems =
-            config.systems.sources.values().filter_map(|source| source.manifests.last());
-        let paths = config.limits.keys().chain(of_systems).filter(|path| path.exists());
-        let paths: BTreeMap<PathBuf, &PathBuf> = paths
-            .map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path))
-            .collect();
-        let outermost = paths
-            .iter()
-            .filter(|(real, _)| !real.ancestors().skip(1).any(|parent| paths.contains_key(parent)));
-        let is_system =
-            |name: &str| config.systems.own.contains_key(name) || BUILT_INS.find(name).is_some();
-        let paths = outermost
-            .map(|(_, path)| path.display().to_string())
-            .map(|path| if is_system(&path) { format!("./{path}") } else { path });
-        Self {
-            is_configured: true,
-            ..self.with_names(config.systems.sources.keys().cloned().chain(paths).collect())
-        }
-        .or_here(config)
+
+        let mut names: Vec<String> = config.systems.sources.keys().cloned().collect();
+        names.extend(configured_paths(config));
+        let configured = Self { is_configured: true, ..self.with_names(names) };
+        configured.or_here(config)
     }
 
+    fn names_nothing(&self) -> bool {
+        self.names.is_empty() && self.manifests.is_empty()
+    }
+
+    /// Converts the flags to the form that the rest of the program uses.
     pub(super) fn selection(&self) -> Selection {
         let Self {
             names,
@@ -227,11 +253,12 @@ impl What {
             rendered,
             trust,
         } = self.clone();
+
         let mut charts = Charts { rendered, ..charts.charts() };
         if place.context.is_none() && charts.release_namespace.is_none() {
             charts.release_namespace.clone_from(&place.namespace);
         }
-        let (is_local, place) = (place.is_local(), place.chosen_by());
+
         Selection {
             names,
             manifests,
@@ -242,8 +269,8 @@ impl What {
             values,
             charts,
             trust,
-            place,
-            is_local,
+            place: place.chosen_by(),
+            is_local: place.is_local(),
             jobs,
             evidence,
             old,

@@ -9,11 +9,13 @@ use crate::report::{
 };
 use std::path::Path;
 
-/// Saves it in the evidence folder of its run.
+/// Saves the report in the evidence folder of its run.
 pub(super) fn save(report: &WholeReport, folder: &Path) {
     match report.save(folder) {
         Ok(paths) => {
-            paths.iter().for_each(|path| print_error(&format!("report: {}", nearby(path))));
+            for path in &paths {
+                print_error(&format!("report: {}", nearby(path)));
+            }
         }
         Err(error) => warn(&anyhow::Error::from(error)),
     }

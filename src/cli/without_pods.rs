@@ -1,5 +1,5 @@
-//! What a command still tells the user on a machine that cannot run pods: the predictions of
-//! `check`.
+//! The fallback on a machine that cannot run pods: a failed command prints the predictions of
+//! `check` instead.
 
 use super::{
     Arguments, Command, Problem, check::predict, list::runtime, output::print_error, target,
@@ -13,10 +13,10 @@ use crate::{
 };
 use std::path::PathBuf;
 
-/// Call it after a command has failed. It prints to standard error, because standard output is for
-/// the report of a run.
+/// Points to `check` if a command failed because this machine cannot run pods. It prints to
+/// standard error, because standard output is for the report of a run.
 pub(super) fn explain(arguments: &Arguments) {
-    let (what, may_read) = match &arguments.command {
+    let (what, may_predict) = match &arguments.command {
         Command::Verify(verify) if verify.request.is_none() => (verify.what.clone(), true),
         Command::Fix(fix) => (fix.what.or_here(&Config::default()), true),
         // `check` trusts the files that it reads, which `gate` must not.
@@ -27,26 +27,30 @@ pub(super) fn explain(arguments: &Arguments) {
     if what.place.target != "local" || target::check(&what.place).is_ok() {
         return;
     }
+
     print_error(
         "\nNothing was tested. `redis-conformance check` needs no pods: it predicts problems from \
          the files.",
     );
-    if may_read && let Err(problem) = print_predictions(arguments, &what) {
+    if may_predict && let Err(problem) = print_predictions(arguments, &what) {
         print_error(&problem.describe());
     }
 }
 
 fn print_predictions(arguments: &Arguments, what: &What) -> Result<(), Problem> {
     let config = arguments.config()?;
-    let all = Selection { old: None, ..what.or_here(&config).selection() };
-    let (systems, others): (Vec<_>, Vec<_>) =
-        all.names(&config)?.into_iter().partition(|name| config.systems.sources.contains_key(name));
-    let without_names = Selection { names: Vec::new(), ..all.clone() };
+    let requested = Selection { old: None, ..what.or_here(&config).selection() };
+    let (systems, others): (Vec<_>, Vec<_>) = requested
+        .names(&config)?
+        .into_iter()
+        .partition(|name| config.systems.sources.contains_key(name));
+    let without_names = Selection { names: Vec::new(), ..requested.clone() };
     let mut selections: Vec<_> =
         systems.iter().map(|name| without_names.of_system(name, &config)).collect();
     if !others.is_empty() {
-        selections.push(Selection { names: others, ..all });
+        selections.push(Selection { names: others, ..requested });
     }
+
     for selection in selections {
         let paths: Vec<PathBuf> = selection.manifests().collect();
         if paths.is_empty() {

@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use std::{collections::BTreeMap, path::Path, sync::mpsc::Sender};
 use tokio::runtime::Builder;
 
+/// The `verify` process that runs all selected tests of one target.
 pub(super) struct TargetRun {
     pub(super) target: String,
     pub(super) arguments: Vec<String>,
@@ -18,19 +19,53 @@ pub(super) struct TargetRun {
     pub(super) waiting: BTreeMap<String, Sender<TestOutcome>>,
 }
 
-/// What is printed after the results of the tests.
+/// The text that is printed after the results of the tests.
 pub(super) struct Summary {
     pub(super) notes: Vec<String>,
     /// Why the run failed, if no test explains it.
     pub(super) failure: Option<String>,
 }
 
+/// A summary of the test outcomes that a run has sent.
+#[derive(Default)]
+struct OutcomeTally {
+    /// For each note, the passed tests that have it.
+    tests_by_note: BTreeMap<String, Vec<String>>,
+    has_passed_test: bool,
+    has_failed_test: bool,
+}
+
+impl OutcomeTally {
+    fn add(&mut self, test: &str, outcome: &TestOutcome) {
+        match outcome {
+            TestOutcome::Passed { notes } => {
+                self.has_passed_test = true;
+                for note in notes {
+                    self.tests_by_note.entry(note.clone()).or_default().push(test.to_owned());
+                }
+            }
+            TestOutcome::Incomplete { .. } => {}
+            TestOutcome::Failed { .. } => self.has_failed_test = true,
+        }
+    }
+
+    /// Returns each note once, with the first test that has it.
+    fn notes(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (note, tests) in &self.tests_by_note {
+            lines.push(match tests.len() - 1 {
+                0 => format!("{}: {note}", tests[0]),
+                more => format!("{} and {more} more: {note}", tests[0]),
+            });
+        }
+        lines
+    }
+}
+
 impl TargetRun {
+    /// Runs `verify` to its end. Tests that got no outcome by then fail.
     pub(super) fn execute(self, shows_log: bool) -> Summary {
         let Self { target, arguments, skipped, trust, mut waiting } = self;
-        let (mut tests_by_note, mut has_failed_test) =
-            (BTreeMap::<String, Vec<String>>::new(), false);
-        let mut are_all_ignored = true;
         let request = Request::Tests(TestFilter::new(waiting.keys().cloned().collect(), skipped));
         let call = Call {
             request,
@@ -39,19 +74,12 @@ impl TargetRun {
             trust: &trust,
             shows_log,
         };
+
+        let mut tally = OutcomeTally::default();
         let run = call.run(|test, outcome| {
             // An operator may add events that were not listed. The exit code covers them.
             let Some(sender) = waiting.remove(&test) else { return };
-            are_all_ignored &= matches!(outcome, TestOutcome::Incomplete { .. });
-            match &outcome {
-                TestOutcome::Passed { notes } => {
-                    notes.iter().for_each(|note| {
-                        tests_by_note.entry(note.clone()).or_default().push(test.clone());
-                    });
-                }
-                TestOutcome::Incomplete { .. } => {}
-                TestOutcome::Failed { .. } => has_failed_test = true,
-            }
+            tally.add(&test, &outcome);
             send(&sender, outcome);
         });
         let runtime = Builder::new_current_thread()
@@ -59,37 +87,28 @@ impl TargetRun {
             .build()
             .context("the asynchronous runtime does not start");
         let ended = runtime.and_then(|runtime| runtime.block_on(run));
+
         for sender in waiting.values() {
-            send(
-                sender,
-                TestOutcome::Failed {
-                    report: format!(
-                        "not tested: the run on {target} failed; its error is at the end"
-                    ),
-                },
-            );
+            let report = format!("not tested: the run on {target} failed; its error is at the end");
+            send(sender, TestOutcome::Failed { report });
         }
+
         let failure = match ended {
-            Ok(ended) => failure(&ended, !waiting.is_empty(), are_all_ignored, has_failed_test),
+            Ok(ended) => unexplained_failure(&ended, &tally, !waiting.is_empty()),
             Err(error) => Some(format!("error: the test program cannot run itself: {error:#}")),
         };
-        let notes = tests_by_note.into_iter().map(|(note, tests)| match tests.len() - 1 {
-            0 => format!("{}: {note}", tests[0]),
-            more => format!("{} and {more} more: {note}", tests[0]),
-        });
         Summary {
-            notes: notes.collect(),
+            notes: tally.notes(),
             failure: failure.map(|text| format!("The run on {target} FAILED:\n{text}")),
         }
     }
 }
 
-/// Why the run failed, if no test explains it.
-fn failure(
+/// Returns why the run failed. `None` if it succeeded, or if a failed test explains it.
+fn unexplained_failure(
     ended: &Ended,
+    tally: &OutcomeTally,
     lacks_outcomes: bool,
-    are_all_ignored: bool,
-    has_failed_test: bool,
 ) -> Option<String> {
     if let Some(error) = &ended.error {
         return Some(format!("error: {error}"));
@@ -97,18 +116,19 @@ fn failure(
     if ended.exit == Some(Exit::Bug) {
         return Some(ended.failure());
     }
+
     // A run that tested no guarantee exits with 4, and its ignored tests give the reasons.
+    let are_all_ignored = !tally.has_passed_test && !tally.has_failed_test;
     let succeeded = ended.exit == Some(Exit::Conformant)
-        || are_all_ignored && ended.exit == Some(Exit::Undecided);
-    if !lacks_outcomes && (succeeded || has_failed_test) {
+        || (are_all_ignored && ended.exit == Some(Exit::Undecided));
+    if !lacks_outcomes && (succeeded || tally.has_failed_test) {
         return None;
     }
-    Some(
-        ended
-            .report
-            .as_ref()
-            .map_or_else(|| ended.failure(), |report| report.trim_end_matches('\n').to_owned()),
-    )
+
+    match &ended.report {
+        Some(report) => Some(report.trim_end_matches('\n').to_owned()),
+        None => Some(ended.failure()),
+    }
 }
 
 fn send(sender: &Sender<TestOutcome>, outcome: TestOutcome) {

@@ -37,6 +37,7 @@ impl Flags {
             || env::var_os("RUST_TEST_NOCAPTURE").is_some_and(|value| value != "0")
     }
 
+    /// Whether the test is executed, and not just listed, filtered out or ignored.
     pub(super) fn runs(&self, trial: &Trial) -> bool {
         !self.common.list && self.selects(trial) && !self.common.is_ignored(trial)
     }
@@ -60,7 +61,8 @@ impl Flags {
         if self.filters.is_empty() {
             return arguments;
         }
-        // It takes one filter, but any number of names to skip.
+
+        // libtest-mimic takes one filter, but any number of names to skip.
         let skip = trials
             .iter()
             .filter(|trial| !self.selects(trial))

@@ -10,7 +10,10 @@ use super::{
     Arguments, Command, Problem, describe, hidden, output::print_error, parse, shard, target,
 };
 use crate::{
-    scenario::protocol::{PROGRAM, Request, TestFilter, TestOutcome},
+    scenario::{
+        case::Case,
+        protocol::{PROGRAM, Request, TestFilter, TestOutcome},
+    },
     verdicts::Exit,
 };
 use anyhow::Context as _;
@@ -74,26 +77,29 @@ pub fn cargo_test(arguments: &[&str]) -> ExitCode {
         return super::main();
     }
     if env::args_os().nth(1).is_some_and(|first| first == "--cli") {
-        // The program reads its arguments again in each process that it starts.
-        let error = env::current_exe().map_or_else(
-            |error| error,
-            |this| process::Command::new(this).arg0(PROGRAM).args(env::args_os().skip(2)).exec(),
-        );
-        return describe(
-            &anyhow::Error::from(error).context("the test program cannot run itself").into(),
-        )
-        .into();
+        return exec_as_cli();
     }
-    hidden::played().unwrap_or_else(|| {
-        run(arguments, &Flags::parse()).unwrap_or_else(|problem| describe(&problem).into())
-    })
+    if let Some(code) = hidden::played() {
+        return code;
+    }
+
+    run(arguments, &Flags::parse()).unwrap_or_else(|problem| describe(&problem).into())
 }
 
+/// Replaces this process with the command-line program. Returns only if that fails.
+fn exec_as_cli() -> ExitCode {
+    // The program reads its arguments again in each process that it starts, so `--cli` must go.
+    let error = match env::current_exe() {
+        Ok(path) => process::Command::new(path).arg0(PROGRAM).args(env::args_os().skip(2)).exec(),
+        Err(error) => error,
+    };
+    let error = anyhow::Error::from(error).context("the test program cannot run itself");
+    describe(&error.into()).into()
+}
+
+/// Plans the tests for the `verify` arguments of the test program, and runs the selected ones.
 fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
-    let options = &flags.common;
-    let has_flag =
-        |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
-    let shard = if has_flag("--shard") { None } else { shard::flag_of_variable()? };
+    let shard = if has_flag(arguments, "--shard") { None } else { shard::flag_of_variable()? };
     let arguments = &[shard.as_deref().as_slice(), arguments].concat();
     let mut parsed = parse([PROGRAM, "verify"].iter().chain(arguments).map(OsString::from));
     if let Ok(Arguments { command: Command::Verify(verify), .. }) = &mut parsed {
@@ -102,17 +108,14 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
     let Ok(parsed @ Arguments { command: Command::Verify(verify), .. }) = &parsed else {
         return Ok(Exit::Usage.into());
     };
+
     let what = verify.check(parsed)?;
     let cases = verify.planned_cases(parsed)?;
-    let remarks: BTreeSet<String> =
-        cases.iter().filter(|_| !options.list).flat_map(|case| case.subject.remarks()).collect();
-    remarks.iter().for_each(|remark| print_error(&format!("note: {remark}")));
-    if let Some(shard) = verify.shard.filter(|_| !options.list) {
-        print_error(&format!(
-            "note: this is shard {shard}; the tests of other shards are left out"
-        ));
+    if !flags.common.list {
+        print_notes(&cases, verify.shard);
     }
-    let targets = if has_flag("--target") {
+
+    let targets = if has_flag(arguments, "--target") {
         vec![what.place.target.as_str()]
     } else {
         target::of_cargo_test()
@@ -122,34 +125,19 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
             "pods need Linux; enable the feature docker or kind of redis-conformance",
         ));
     }
-    let (mut trials, mut runs) = (Vec::new(), Vec::new());
+
+    let mut trials = Vec::new();
+    let mut runs = Vec::new();
     for name in targets {
         let place = target::Place { target: name.to_owned(), ..what.place.clone() };
-        let arguments = arguments.iter().map(ToString::to_string).collect();
         let mut run = TargetRun {
             target: name.to_owned(),
-            arguments,
+            arguments: verify_arguments(arguments, flags, &place),
             skipped: Vec::new(),
             trust: what.trust.clone(),
             waiting: BTreeMap::new(),
         };
-        run.arguments.extend((!has_flag("--target")).then(|| format!("--target={name}")));
-        let jobs = if has_flag("--jobs") {
-            None
-        } else {
-            options.test_threads.or_else(|| default_jobs(flags, &place))
-        };
-        run.arguments.extend(jobs.map(|jobs| format!("--jobs={}", jobs.clamp(1, 64))));
-        for test in plan::tests(&cases, &place) {
-            let (sender, receiver) = mpsc::channel();
-            let trial = trial(&test.name, receiver).with_ignored_flag(test.is_variant);
-            if flags.runs(&trial) {
-                run.waiting.insert(test.name, sender);
-            } else {
-                run.skipped.push(test.name);
-            }
-            trials.push(trial);
-        }
+        trials.extend(register_tests(plan::tests(&cases, &place), flags, &mut run));
         if !run.waiting.is_empty() {
             target::check(&place).with_context(|| {
                 format!(
@@ -160,28 +148,96 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
             runs.push(run);
         }
     }
+
+    Ok(run_and_report(runs, trials, flags))
+}
+
+/// Whether the arguments have this flag, alone or as `flag=value`.
+fn has_flag(arguments: &[&str], flag: &str) -> bool {
+    arguments.iter().any(|argument| argument.split('=').next() == Some(flag))
+}
+
+fn print_notes(cases: &[Case], shard: Option<shard::Shard>) {
+    let remarks: BTreeSet<String> = cases.iter().flat_map(|case| case.subject.remarks()).collect();
+    for remark in remarks {
+        print_error(&format!("note: {remark}"));
+    }
+    if let Some(shard) = shard {
+        print_error(&format!(
+            "note: this is shard {shard}; the tests of other shards are left out"
+        ));
+    }
+}
+
+/// Returns the arguments of `verify` for one target: the given ones, and `--target` and `--jobs`
+/// unless they are among them.
+fn verify_arguments(given: &[&str], flags: &Flags, place: &target::Place) -> Vec<String> {
+    let mut arguments: Vec<String> = given.iter().map(ToString::to_string).collect();
+    if !has_flag(given, "--target") {
+        let name = &place.target;
+        arguments.push(format!("--target={name}"));
+    }
+    if !has_flag(given, "--jobs")
+        && let Some(jobs) = flags.common.test_threads.or_else(|| default_jobs(flags, place))
+    {
+        arguments.push(format!("--jobs={}", jobs.clamp(1, 64)));
+    }
+    arguments
+}
+
+/// Returns a trial for each test, and records in `run` whether the test waits for an outcome or is
+/// skipped.
+fn register_tests(tests: Vec<plan::Test>, flags: &Flags, run: &mut TargetRun) -> Vec<Trial> {
+    let mut trials = Vec::new();
+    for test in tests {
+        let (sender, receiver) = mpsc::channel();
+        let trial = trial(&test.name, receiver).with_ignored_flag(test.is_variant);
+        if flags.runs(&trial) {
+            run.waiting.insert(test.name, sender);
+        } else {
+            run.skipped.push(test.name);
+        }
+        trials.push(trial);
+    }
+    trials
+}
+
+/// Executes the runs one after the other on a second thread, while libtest-mimic reports the
+/// outcomes of their tests.
+fn run_and_report(runs: Vec<TargetRun>, trials: Vec<Trial>, flags: &Flags) -> ExitCode {
     let shows_progress = flags.shows_progress();
-    let runs = thread::spawn(move || {
+    let runner = thread::spawn(move || {
         runs.into_iter().map(|run| run.execute(shows_progress)).collect::<Vec<_>>()
     });
     let mut conclusion = libtest_mimic::run(&flags.for_report(&trials), trials);
-    for summary in runs.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
-        summary.notes.iter().chain(&summary.failure).for_each(|text| print_error(text));
-        conclusion.num_failed += u64::from(summary.failure.is_some());
+
+    let summaries = runner.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    for summary in summaries {
+        for note in &summary.notes {
+            print_error(note);
+        }
+        if let Some(failure) = &summary.failure {
+            print_error(failure);
+            conclusion.num_failed += 1;
+        }
     }
-    Ok(conclusion.exit_code())
+    conclusion.exit_code()
 }
 
+/// Returns the `--jobs` for a run without `--test-threads`. `None` leaves the default of `verify`.
 fn default_jobs(flags: &Flags, place: &target::Place) -> Option<usize> {
     let usual = if place.is_local() { local_jobs() } else { usize::from(super::what::jobs(place)) };
-    let Some(most) = flags.most_threads.filter(|most| *most < usual && !flags.common.list) else {
-        return place.is_local().then_some(usual);
-    };
-    print_error(&format!(
-        "note: RUST_TEST_THREADS lowers --jobs on {} from {usual} to {most}",
-        place.target
-    ));
-    Some(most)
+    if let Some(most) = flags.most_threads
+        && most < usual
+        && !flags.common.list
+    {
+        print_error(&format!(
+            "note: RUST_TEST_THREADS lowers --jobs on {} from {usual} to {most}",
+            place.target
+        ));
+        return Some(most);
+    }
+    place.is_local().then_some(usual)
 }
 
 /// Fewer pods than for `verify`: a test program is not optimised, and Sentinels must not wait for a
@@ -190,6 +246,7 @@ fn local_jobs() -> usize {
     6 * thread::available_parallelism().map_or(1, usize::from)
 }
 
+/// Returns a test that only waits for its outcome from the run.
 fn trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
     Trial::ignorable_test(name, move || match outcome.recv()? {
         TestOutcome::Passed { .. } => Ok(Completion::Completed),

@@ -3,77 +3,86 @@
 use crate::{
     report::{Format, Run, Style},
     scenario::protocol::TestOutcome,
-    verdicts::{Exit, Outcome, ScenarioResult},
+    verdicts::{Exit, Outcome, ScenarioResult, Verdict},
 };
 use std::collections::BTreeSet;
 
 impl TestOutcome {
     /// Judges a run that holds only the scenarios of one test.
     pub(super) fn of(run: &Run, is_variant: bool) -> Self {
-        let (ending, verdict) = (run.exit(), &run.verdict);
-        // The guarantee has a test of its own, so its variants may all be beyond the target.
-        let is_optional = is_variant
-            && !run.strict
-            && verdict
-                .scenarios
-                .iter()
-                .all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
-        if ending.exit != Exit::Conformant && !is_optional {
-            let text = Format::named("text").into_iter();
-            return Self::Failed {
-                report: text.map(|format| (format.render)(run, &Style::PLAIN)).collect(),
-            };
-        }
-        let limits = verdict.scenarios.iter().filter_map(|scenario| match &scenario.outcome {
-            Outcome::Unsupported { capability, reason } => {
-                Some(format!("{capability}: {}", reason.replace('\n', " ")))
-            }
-            _ => None,
-        });
-        if let untested @ 1.. = limits.clone().count() {
-            let limits = Vec::from_iter(limits.collect::<BTreeSet<_>>()).join("; ");
-            return Self::Incomplete {
-                reason: format!(
-                    "{untested} of {} scenarios not tested: {limits}",
-                    verdict.scenarios.len()
-                ),
-            };
-        }
-        let not_asked: BTreeSet<&str> =
-            verdict.scenarios.iter().flat_map(ScenarioResult::not_asked).collect();
-        if !not_asked.is_empty() {
-            return Self::Incomplete {
-                reason: format!(
-                    "holds in part: {}",
-                    Vec::from_iter(not_asked).join("; ").replace('\n', " ")
-                ),
-            };
-        }
-        let qualifiers = verdict
-            .guarantees()
-            .into_iter()
-            .flat_map(|guarantee| guarantee.qualifiers())
-            .map(|phrase| format!("holds {phrase}"));
-        let tolerated = verdict
-            .events()
-            .any(|(_, survival)| survival.loses_earlier_writes() || survival.stays_down());
-        let warnings = verdict
-            .findings()
-            .into_iter()
-            .map(|reported| format!("{}: {}", reported.finding.label(), reported.finding.text));
-        let retries = verdict
+        let ending = run.exit();
+        let verdict = &run.verdict;
+
+        // The guarantee has a test of its own, so the target need not support any of its variants.
+        let are_all_unsupported = verdict
             .scenarios
             .iter()
-            .flat_map(|scenario| &scenario.retried)
-            .map(|reason| format!("ran twice: {reason}"));
-        Self::Passed {
-            notes: tolerated
-                .then_some(ending.reason)
-                .into_iter()
-                .chain(qualifiers)
-                .chain(warnings)
-                .chain(retries)
-                .collect(),
+            .all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
+        let is_optional = is_variant && !run.strict && are_all_unsupported;
+        if ending.exit != Exit::Conformant && !is_optional {
+            let report = Format::named("text").map(|format| (format.render)(run, &Style::PLAIN));
+            return Self::Failed { report: report.unwrap_or_default() };
+        }
+
+        if let Some(reason) = why_untested(verdict).or_else(|| why_partial(verdict)) {
+            return Self::Incomplete { reason };
+        }
+
+        let mut notes = Vec::new();
+        let has_tolerated_damage = verdict
+            .events()
+            .any(|(_, survival)| survival.loses_earlier_writes() || survival.stays_down());
+        if has_tolerated_damage {
+            notes.push(ending.reason);
+        }
+        notes.extend(caveats(verdict));
+        Self::Passed { notes }
+    }
+}
+
+/// Describes the scenarios that the target does not support. `None` if there are none.
+fn why_untested(verdict: &Verdict) -> Option<String> {
+    let mut untested = 0_usize;
+    let mut limits = BTreeSet::new();
+    for scenario in &verdict.scenarios {
+        if let Outcome::Unsupported { capability, reason } = &scenario.outcome {
+            untested += 1;
+            limits.insert(format!("{capability}: {}", reason.replace('\n', " ")));
         }
     }
+    if untested == 0 {
+        return None;
+    }
+
+    let limits = Vec::from_iter(limits).join("; ");
+    Some(format!("{untested} of {} scenarios not tested: {limits}", verdict.scenarios.len()))
+}
+
+/// Describes the checks that the scenarios left out. `None` if there are none.
+fn why_partial(verdict: &Verdict) -> Option<String> {
+    let left_out: BTreeSet<&str> =
+        verdict.scenarios.iter().flat_map(ScenarioResult::not_asked).collect();
+    if left_out.is_empty() {
+        return None;
+    }
+    Some(format!("holds in part: {}", Vec::from_iter(left_out).join("; ").replace('\n', " ")))
+}
+
+/// Returns the notes for a passed test: qualifiers of its guarantees, findings and retries.
+fn caveats(verdict: &Verdict) -> Vec<String> {
+    let qualifiers = verdict
+        .guarantees()
+        .into_iter()
+        .flat_map(|guarantee| guarantee.qualifiers())
+        .map(|phrase| format!("holds {phrase}"));
+    let warnings = verdict
+        .findings()
+        .into_iter()
+        .map(|reported| format!("{}: {}", reported.finding.label(), reported.finding.text));
+    let retries = verdict
+        .scenarios
+        .iter()
+        .flat_map(|scenario| &scenario.retried)
+        .map(|reason| format!("ran twice: {reason}"));
+    qualifiers.chain(warnings).chain(retries).collect()
 }

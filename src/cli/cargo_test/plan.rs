@@ -14,13 +14,14 @@ use std::{
     io,
 };
 
+/// One test of `cargo test`, such as `local::shop::SHOP-1`.
 pub(super) struct Test {
     pub(super) name: String,
     pub(super) is_variant: bool,
 }
 
 impl Test {
-    fn of(case: &Case, place: &Place) -> Self {
+    fn for_case(case: &Case, place: &Place) -> Self {
         let is_variant = case.is_tagged(VARIANT);
         let id = case.test_id();
         let suffix = if is_variant { "::variants" } else { "" };
@@ -36,7 +37,7 @@ pub(super) fn tests(cases: &[Case], place: &Place) -> Vec<Test> {
     let mut seen = BTreeSet::new();
     cases
         .iter()
-        .map(|case| Test::of(case, place))
+        .map(|case| Test::for_case(case, place))
         .filter(|test| seen.insert(test.name.clone()))
         .collect()
 }
@@ -46,7 +47,7 @@ pub(super) fn tests(cases: &[Case], place: &Place) -> Vec<Test> {
 pub(in crate::cli) struct Plan {
     /// The test of each case.
     tests: Vec<Test>,
-    /// By test and case, the results so far.
+    /// The results by test name and index of the case. `None` until the case has finished.
     results: BTreeMap<String, BTreeMap<usize, Option<ScenarioResult>>>,
     /// Events that a filter left out for some path.
     pub(in crate::cli) skipped_events: BTreeSet<Event>,
@@ -61,9 +62,12 @@ impl Plan {
     ) -> Self {
         let mut plan = Self::default();
         let Some(filter) = filter else { return plan };
-        let skipped = cases.extract_if(.., |case| !filter.selects(&Test::of(case, place).name));
+
+        let skipped =
+            cases.extract_if(.., |case| !filter.selects(&Test::for_case(case, place).name));
         plan.skipped_events = skipped.filter_map(|case| case.tagged_event()).collect();
-        plan.tests = cases.iter().map(|case| Test::of(case, place)).collect();
+
+        plan.tests = cases.iter().map(|case| Test::for_case(case, place)).collect();
         for (index, test) in plan.tests.iter().enumerate() {
             plan.results.entry(test.name.clone()).or_default().insert(index, None);
         }
@@ -84,10 +88,9 @@ impl Plan {
         if results.values().any(Option::is_none) {
             return Ok(());
         }
-        let outcome = TestOutcome::of(
-            &judge(std::mem::take(results).into_values().flatten().collect()),
-            test.is_variant,
-        );
+
+        let scenarios = std::mem::take(results).into_values().flatten().collect();
+        let outcome = TestOutcome::of(&judge(scenarios), test.is_variant);
         Message::Test { name: test.name.clone(), outcome }.send()
     }
 }

@@ -10,8 +10,8 @@ use crate::{
 };
 use std::fmt::Write as _;
 
-/// What a command needs of a target.
-enum Target {
+/// The target that a command needs.
+enum TargetNeed {
     None,
     /// This machine on Linux, and Docker elsewhere.
     Default,
@@ -20,23 +20,23 @@ enum Target {
 }
 
 /// A command or a kind of input, its target, and what else it needs.
-const COMMANDS: &[(&str, Target, &[&Check])] = &[
-    ("check, list, init, explain, steps", Target::None, &[]),
-    ("verify, fix, demo, mutate, images", Target::Default, &[]),
-    ("gate", Target::Default, &[&programs::GIT]),
-    ("  on a kustomization", Target::None, &[&programs::KUSTOMIZE]),
-    ("  on a Helm chart", Target::None, &[&programs::HELM]),
-    ("  on the official Redis image", Target::Default, &[&pods::UID_RANGE]),
-    ("  with runAsUser, fsGroup or chown", Target::Default, &[&pods::UID_RANGE]),
-    ("demo --tour", Target::Default, &[&pods::UID_RANGE]),
+const COMMANDS: &[(&str, TargetNeed, &[&Check])] = &[
+    ("check, list, init, explain, steps", TargetNeed::None, &[]),
+    ("verify, fix, demo, mutate, images", TargetNeed::Default, &[]),
+    ("gate", TargetNeed::Default, &[&programs::GIT]),
+    ("  on a kustomization", TargetNeed::None, &[&programs::KUSTOMIZE]),
+    ("  on a Helm chart", TargetNeed::None, &[&programs::HELM]),
+    ("  on the official Redis image", TargetNeed::Default, &[&pods::UID_RANGE]),
+    ("  with runAsUser, fsGroup or chown", TargetNeed::Default, &[&pods::UID_RANGE]),
+    ("demo --tour", TargetNeed::Default, &[&pods::UID_RANGE]),
     (
         "--target docker",
-        Target::Feature("docker"),
+        TargetNeed::Feature("docker"),
         &[&docker::CLIENT, &docker::DAEMON, &docker::USER_NAMESPACES],
     ),
     (
         "--target kind",
-        Target::Feature("kind"),
+        TargetNeed::Feature("kind"),
         &[
             &docker::CLIENT,
             &docker::DAEMON,
@@ -47,7 +47,7 @@ const COMMANDS: &[(&str, Target, &[&Check])] = &[
     ),
     (
         "--target k3d",
-        Target::Feature("k3d"),
+        TargetNeed::Feature("k3d"),
         &[
             &docker::CLIENT,
             &docker::DAEMON,
@@ -56,7 +56,7 @@ const COMMANDS: &[(&str, Target, &[&Check])] = &[
             &docker::BR_NETFILTER,
         ],
     ),
-    ("--target cluster", Target::Feature("kind"), &[]),
+    ("--target cluster", TargetNeed::Feature("kind"), &[]),
 ];
 
 /// The results of the checks, and what else decides whether a command works.
@@ -67,34 +67,40 @@ pub(super) struct Commands<'r> {
 }
 
 impl Commands<'_> {
+    /// Returns the missing requirements of `verify` on its default target.
     pub(super) fn verify_lacks(&self) -> Vec<String> {
-        self.lacks(&Target::Default, &[])
+        self.lacks(&TargetNeed::Default, &[])
     }
 
-    /// Its entry point changes the owner of the data and then its user.
+    /// Whether the official Redis image can start. It needs a uid range, because its entry point
+    /// changes the owner of the data and then switches user.
     pub(super) fn official_image_starts(&self) -> bool {
-        self.lacks(&Target::None, &[&pods::UID_RANGE]).is_empty()
+        self.lacks(&TargetNeed::None, &[&pods::UID_RANGE]).is_empty()
     }
 
-    fn lacks(&self, target: &Target, checks: &[&Check]) -> Vec<String> {
-        let is_needed = |row: &Row| {
-            checks.iter().any(|check| check.name == row.name)
-                || matches!(target, Target::Default) && row.is_required
-        };
+    /// Returns the names of the needed checks that failed, and the install command if this build
+    /// lacks the target's Cargo feature.
+    fn lacks(&self, target: &TargetNeed, checks: &[&Check]) -> Vec<String> {
+        let mut missing = Vec::new();
+        for row in self.rows {
+            let is_listed = checks.iter().any(|check| check.name == row.name);
+            let is_needed_by_target = matches!(target, TargetNeed::Default) && row.is_required;
+            if row.fails() && (is_listed || is_needed_by_target) {
+                missing.push(row.name.to_owned());
+            }
+        }
+
         let feature = match target {
-            Target::Feature(feature) => Some(*feature),
-            Target::Default if self.os == Os::MacOs => Some("docker"),
-            Target::Default | Target::None => None,
+            TargetNeed::Feature(feature) => Some(*feature),
+            TargetNeed::Default if self.os == Os::MacOs => Some("docker"),
+            TargetNeed::Default | TargetNeed::None => None,
         };
-        let build = feature.filter(|feature| !(self.has_feature)(feature));
-        let build =
-            build.map(|feature| format!("`cargo install --locked --path . --features {feature}`"));
-        self.rows
-            .iter()
-            .filter(|row| row.fails() && is_needed(row))
-            .map(|row| row.name.to_owned())
-            .chain(build)
-            .collect()
+        if let Some(feature) = feature
+            && !(self.has_feature)(feature)
+        {
+            missing.push(format!("`cargo install --locked --path . --features {feature}`"));
+        }
+        missing
     }
 
     /// One line for each command.

@@ -1,4 +1,5 @@
-//! What works on this machine, what each thing is for, and how to get the rest.
+//! `doctor`: checks the tools and kernel features of this machine, and shows how to get missing
+//! ones.
 
 mod commands;
 mod resources;
@@ -64,17 +65,24 @@ pub(super) fn run(arguments: &Arguments, style: &Style) -> Result<Exit, Problem>
 }
 
 fn check(host: &dyn Host) -> Vec<Row> {
-    let (of_the_kernel, required) = match host.os() {
+    let (kernel_checks, required) = match host.os() {
         Os::Linux => (ON_LINUX, [pods::NFT.name, pods::NAMESPACES.name]),
         Os::MacOs => (&[][..], [docker::CLIENT.name, docker::DAEMON.name]),
     };
-    let row = |check: &&Check| {
-        let (name, purpose) = (check.name, check.purpose);
-        Row { name, purpose, is_required: required.contains(&name), status: (check.run)(host) }
-    };
-    EVERYWHERE.iter().chain(of_the_kernel).map(row).collect()
+
+    let mut rows = Vec::new();
+    for check in EVERYWHERE.iter().chain(kernel_checks) {
+        rows.push(Row {
+            name: check.name,
+            purpose: check.purpose,
+            is_required: required.contains(&check.name),
+            status: (check.run)(host),
+        });
+    }
+    rows
 }
 
+/// Formats a line for each check, then one for each command, then the verdict.
 fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
     let mut out = String::new();
     let width = commands.rows.iter().map(|row| row.name.len()).max().unwrap_or(0);
@@ -94,6 +102,7 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
             }
         }
     }
+
     let verdict = match commands.verify_lacks().len() {
         0 if !commands.official_image_starts() => style.paint(
             Paint::Odd,

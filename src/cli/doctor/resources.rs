@@ -1,5 +1,5 @@
-//! What `doctor` looks at beside the host's checks: images, the programs that stand in for them,
-//! cores and disk space.
+//! The checks of `doctor` for resources: images, the programs that stand in for them, cores, open
+//! files and disk space.
 
 use super::{super::Arguments, Row};
 use crate::{
@@ -49,75 +49,86 @@ fn optional(name: &'static str, purpose: &'static str, status: Status) -> Row {
     Row { name, purpose, is_required: false, status }
 }
 
+/// Checks the programs of this machine that can run in place of images.
 fn stand_ins(host: &dyn Host) -> [Row; 6] {
     let programs = Programs::new(BUILT_INS, &BTreeMap::new());
-    let apt = |package: &str| format!("`sudo apt-get install {package}`");
-    let redis = |oldest: Version, install: &str| {
-        let remedy = format!("install it with {install}");
-        let servers = match programs.redis_servers() {
-            Ok(servers) => servers,
-            Err(missing) => return Status::fails(missing.reason, remedy),
-        };
-        let new_enough = servers.iter().filter(|(version, _)| {
-            Version::find(version).is_none_or(|(version, _)| version >= oldest)
-        });
-        let found: Vec<String> =
-            new_enough.map(|(version, path)| format!("{version} at {}", path.display())).collect();
-        if found.is_empty() {
-            Status::fails("each redis-server is older", remedy)
-        } else {
-            Status::Works(found.join(", "))
-        }
-    };
-    let postgres = match programs.image("postgres") {
-        Ok(image) => Status::Works(
-            image
-                .programs
-                .values()
-                .next_back()
-                .map(|path| path.display().to_string())
-                .unwrap_or_default(),
-        ),
-        Err(missing) => {
-            Status::fails(missing.reason, format!("install it with {}", apt("postgresql")))
-        }
-    };
-    let without_registries = |name, purpose, status| Row {
-        is_required: is_without_registries(),
-        ..optional(name, purpose, status)
-    };
-    let program = |name: &str, package: &str| installed(host, name, &["--version"], &apt(package));
-    let redis_7_2 = redis(
+    let postgres = postgres(&programs);
+    let redis_7_2 = redis_servers(
+        &programs,
         Version(7, 2),
         "`ci/bootstrap --all` in a checkout of redis-conformance, which installs Redis 8.8",
     );
     [
-        without_registries(
+        required_without_registries(
             "redis-server",
             "runs in the pods if no image comes from a registry",
-            redis(Version(0, 0), &apt("redis-server")),
+            redis_servers(&programs, Version(0, 0), &apt_command("redis-server")),
         ),
-        without_registries(
+        required_without_registries(
             "redis-cli",
             "probes and runbooks call it if no image comes from a registry",
-            program("redis-cli", "redis-tools"),
+            program(host, "redis-cli", "redis-tools"),
         ),
         optional("redis 7.2", "manifests that need Redis 7.2 or later", redis_7_2),
         optional(
             "exporter",
             "the metrics exporter beside Redis",
-            program("prometheus-redis-exporter", "prometheus-redis-exporter"),
+            program(host, "prometheus-redis-exporter", "prometheus-redis-exporter"),
         ),
         optional("postgresql", "the databases of tenants, which some guarantees need", postgres),
         optional(
             "promtool",
             "tests alerts and the queries of dashboards",
-            program("promtool", "prometheus"),
+            program(host, "promtool", "prometheus"),
         ),
     ]
 }
 
-/// Where images come from and where they are kept; no registry is asked.
+fn required_without_registries(name: &'static str, purpose: &'static str, status: Status) -> Row {
+    Row { name, purpose, is_required: is_without_registries(), status }
+}
+
+fn apt_command(package: &str) -> String {
+    format!("`sudo apt-get install {package}`")
+}
+
+fn program(host: &dyn Host, name: &str, package: &str) -> Status {
+    installed(host, name, &["--version"], &apt_command(package))
+}
+
+/// Lists the installed Redis servers that are not older than `oldest`.
+fn redis_servers(programs: &Programs, oldest: Version, install: &str) -> Status {
+    let remedy = format!("install it with {install}");
+    let servers = match programs.redis_servers() {
+        Ok(servers) => servers,
+        Err(missing) => return Status::fails(missing.reason, remedy),
+    };
+
+    let new_enough: Vec<String> = servers
+        .iter()
+        .filter(|(version, _)| Version::find(version).is_none_or(|(version, _)| version >= oldest))
+        .map(|(version, path)| format!("{version} at {}", path.display()))
+        .collect();
+    if new_enough.is_empty() {
+        Status::fails("each redis-server is older", remedy)
+    } else {
+        Status::Works(new_enough.join(", "))
+    }
+}
+
+fn postgres(programs: &Programs) -> Status {
+    match programs.image("postgres") {
+        Ok(image) => {
+            let path = image.programs.values().next_back();
+            Status::Works(path.map(|path| path.display().to_string()).unwrap_or_default())
+        }
+        Err(missing) => {
+            Status::fails(missing.reason, format!("install it with {}", apt_command("postgresql")))
+        }
+    }
+}
+
+/// Reports where images come from and where they are cached, without contacting a registry.
 fn images(arguments: &Arguments) -> Status {
     if is_without_registries() {
         return Status::fails(
@@ -129,6 +140,7 @@ fn images(arguments: &Arguments) -> Status {
         Ok(config) => config.registries,
         Err(problem) => return Status::fails(problem.error.to_string(), "correct the config file"),
     };
+
     let source = if registries.offline {
         "only those pulled before (registries.offline)"
     } else {
@@ -169,8 +181,11 @@ fn open_files() -> Status {
 }
 
 fn disk() -> Status {
+    const MIN_VOLUMES_MIB: u64 = 512;
+    const MIN_EVIDENCE_MIB: u64 = 64;
     const REMEDY: &str = "free some disk space, or use a folder on another disk: TMPDIR for \
                           volumes, --evidence for evidence";
+
     let free =
         |path: &Path| free_mebibytes(path).map_err(|error| format!("{}: {error}", path.display()));
     let temporary = match node::folder_of_runs() {
@@ -178,7 +193,9 @@ fn disk() -> Status {
         Err(reason) => return Status::fails(reason, REMEDY),
     };
     match (free(&temporary), free(Path::new("."))) {
-        (Ok(volumes), Ok(evidence)) if volumes >= 512 && evidence >= 64 => {
+        (Ok(volumes), Ok(evidence))
+            if volumes >= MIN_VOLUMES_MIB && evidence >= MIN_EVIDENCE_MIB =>
+        {
             Status::Works(format!("{volumes} MiB in {}, {evidence} MiB here", temporary.display()))
         }
         (Ok(volumes), Ok(evidence)) => Status::fails(

@@ -53,13 +53,13 @@ impl DocumentedSystem<'_> {
 pub(super) struct SystemSearch<'f> {
     pub(super) built_ins: BuiltIns,
     pub(super) found: &'f [Found<'f>],
-    /// Where the user asked to look.
+    /// The paths on the command line.
     pub(super) paths: &'f [PathBuf],
 }
 
 impl<'f> SystemSearch<'f> {
-    /// The systems of the `named` documents, or else of all below the current folder. Also a remark
-    /// for each title that gave none.
+    /// Returns the systems that the `named` documents describe; without any, it reads all documents
+    /// below the current folder. Also returns a remark for each system that matches only by title.
     pub(super) fn run(
         &self,
         named: &[Markdown],
@@ -72,8 +72,8 @@ impl<'f> SystemSearch<'f> {
         };
         let unnamed: Vec<Markdown> =
             files.iter().filter_map(|file| Markdown::read(&normal(file)).ok()).collect();
-        let spare = tempfile::tempdir().context("there is no temporary folder")?;
-        let features = home(spare.path(), Root::CURRENT)?.join("features");
+        let temporary = tempfile::tempdir().context("there is no temporary folder")?;
+        let features = home(temporary.path(), Root::CURRENT)?.join("features");
 
         let mut systems = Vec::new();
         let mut remarks = Vec::new();
@@ -84,8 +84,8 @@ impl<'f> SystemSearch<'f> {
             let titled: Vec<&Markdown> = named.iter().chain(&unnamed).filter(has_a_title).collect();
             let Some(first) = titled.first() else { continue };
 
-            let documents = self.confirmed(system, &titled, &outlines);
-            match self.redis_of(system, &documents, !named.is_empty()) {
+            let documents = self.best_documents(system, &titled, &outlines);
+            match self.best_redis(system, &documents, !named.is_empty()) {
                 Some(redis) => systems.push(DocumentedSystem {
                     name: system.name,
                     documents: documents.iter().map(|document| document.path.clone()).collect(),
@@ -106,7 +106,7 @@ impl<'f> SystemSearch<'f> {
     /// The best document for each title: a second one would make every section ambiguous. A heading
     /// that only contains the title also needs half of the cited sections, or manifests with the
     /// system's name.
-    fn confirmed<'m>(
+    fn best_documents<'m>(
         &self,
         system: &BuiltIn,
         titled: &[&'m Markdown],
@@ -115,9 +115,7 @@ impl<'f> SystemSearch<'f> {
         let is_deployed = self.found.iter().any(|redis| is_named_after(redis, system));
         let mut documents = Vec::new();
         for (title, headings) in outlines {
-            let sections = |document: &Markdown| {
-                headings.iter().filter(|heading| !document.find(heading).is_empty()).count()
-            };
+            let sections = |document: &Markdown| count_sections(document, headings);
             let is_exact = |document: &Markdown| document.find(title).contains(&0);
             let candidates = titled.iter().copied().filter(|document| document.has_title(title));
             let Some(best) =
@@ -134,7 +132,7 @@ impl<'f> SystemSearch<'f> {
 
     /// The Redis with the system's name, or else the one that the documents link, or else the
     /// nearest.
-    fn redis_of(
+    fn best_redis(
         &self,
         system: &BuiltIn,
         documents: &[&Markdown],
@@ -147,17 +145,25 @@ impl<'f> SystemSearch<'f> {
         let mut ranked = Vec::new();
         for redis in self.found {
             let has_name = is_named_after(redis, system);
-            let linked = links.count(&redis.files());
+            let link_count = links.count(&redis.files());
             let is_of_a_system = self.built_ins.systems().any(|other| is_named_after(redis, other));
-            let may_be_meant = !is_of_a_system && (is_asked_for || linked > 0);
-            if has_name || may_be_meant {
-                let is_compose = redis.deployment.candidate.kind == Kind::Compose;
-                let tree = real(&self.tree(system, redis)[0]);
-                let nearness =
-                    tree.iter().zip(&document).take_while(|(left, right)| left == right).count();
-                let evidence = (has_name, linked, nearness, redis.usage.connections.len());
-                ranked.push(((is_compose, Reverse(evidence), redis.is_replica), redis));
+            let may_be_meant = !is_of_a_system && (is_asked_for || link_count > 0);
+            if !has_name && !may_be_meant {
+                continue;
             }
+
+            let tree = real(&self.tree(system, redis)[0]);
+            let shared_folders =
+                tree.iter().zip(&document).take_while(|(left, right)| left == right).count();
+            let rank = SystemRedisRank {
+                is_compose: redis.deployment.candidate.kind == Kind::Compose,
+                has_name: Reverse(has_name),
+                links: Reverse(link_count),
+                shared_folders: Reverse(shared_folders),
+                connections: Reverse(redis.usage.connections.len()),
+                is_replica: redis.is_replica,
+            };
+            ranked.push((rank, redis));
         }
         ranked.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, redis)| redis)
     }
@@ -176,6 +182,24 @@ impl<'f> SystemSearch<'f> {
         }
         redis.paths()
     }
+}
+
+/// Orders the candidates for a system's Redis. The least is the best, and earlier fields weigh
+/// more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct SystemRedisRank {
+    is_compose: bool,
+    has_name: Reverse<bool>,
+    links: Reverse<usize>,
+    /// The number of leading folders that its manifests share with the document.
+    shared_folders: Reverse<usize>,
+    connections: Reverse<usize>,
+    is_replica: bool,
+}
+
+/// Counts the `headings` that the document has.
+fn count_sections(document: &Markdown, headings: &BTreeSet<String>) -> usize {
+    headings.iter().filter(|heading| !document.find(heading).is_empty()).count()
 }
 
 fn outlines(features: &Path) -> anyhow::Result<Outlines> {

@@ -14,17 +14,20 @@ const IGNORED: &str = "troubleshoot*|common issues|prerequisite*|related|referen
                        structure|before|future|planned|plans|propos*|open questions|follow \
                        up*|backlog|ideas|implementation plan|migration plan|action \
                        items|rejected|considered|out of scope";
-/// Sections about what could be, or what was.
+/// Headings of sections about possibilities or the past.
 const HYPOTHETICAL: &str = "recommend*|best practice*|tuning|trade \
                             off*|tradeoff*|optimiz*|optimis*|alternativ*|example*|option*\
                             |development|local|custom*|advanced|comparison|vs|migrat*|upgrad*\
                             |limitation*|missing|known issues|unsupported|gaps";
 /// Words that only texts about Redis use.
-const OF_REDIS: &str = "sentinel*|maxmemory|appendonly|appendfsync|aof|rdb|bgsave|requirepass";
-const OTHER_SERVERS: &str = "postgres*|mysql|mariadb|mongo*|kafka|rabbitmq|elasticsearch|opensearch|minio|sqlite|etcd|memcached|cassandra|\
-    nats|clickhouse|influx*|timescale*|cockroach*|couch*|dynamodb|neo4j|qdrant|milvus|weaviate|meilisearch|mssql|sql server|zookeeper|\
+const REDIS_TERMS: &str = "sentinel*|maxmemory|appendonly|appendfsync|aof|rdb|bgsave|requirepass";
+const OTHER_SERVERS: &str = "postgres*|mysql|mariadb|mongo*|kafka|rabbitmq|\
+    elasticsearch|opensearch|minio|sqlite|etcd|\
+    memcached|cassandra|\
+    nats|clickhouse|influx*|timescale*|cockroach*|couch*|dynamodb|neo4j|\
+    qdrant|milvus|weaviate|meilisearch|mssql|sql server|zookeeper|\
     keycloak|nginx";
-/// What promises are about.
+/// The topics of guarantees.
 const TOPICS: &str = "persist*|surviv*|lost|lose*|loss|durab*|restart*|failover|replica*|sentinel*\
                       |evict*|expir*|ttl|password*|auth|authenticat*|tls|ssl|encrypt*|expos*\
                       |reachable|backup*|snapshot*|restor*|alert*|unavailable|recover*\
@@ -36,10 +39,10 @@ const WEAK_TOPICS: &str = "master|internal|polic*|metric*|availab*|stor*|memory|
 const FIRM: &str =
     "must|never|always|only|every|each|guarantee*|ensur*|automatic*|within|at most|at least";
 
-/// One Rule.
+/// A Rule of the feature that `init` writes.
 #[derive(Debug)]
 pub(super) struct Rule {
-    /// As they are cited; none for the text before the first heading.
+    /// The citations of its sections. The text before the first heading has none.
     pub(super) sections: Vec<String>,
     /// The statements that its scenario is made from.
     pub(super) sources: Vec<String>,
@@ -48,70 +51,77 @@ pub(super) struct Rule {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Body {
+    /// A recognized guarantee with its scenario.
     Tried(Usual),
-    /// What the section says and no scenario tries; at least one statement.
+    /// The statements of a section that no scenario tests. Never empty.
     Draft(Vec<String>),
 }
 
-/// In the order of the document. Sections that make the same usual promise share its Rule.
+/// Returns the Rules in the order of the document. Sections with the same scenario share a Rule.
 pub(super) fn rules(document: &Markdown, topology: Topology) -> Vec<Rule> {
     let mut rules: Vec<Rule> = Vec::new();
-    for index in std::iter::once(None).chain((0..document.sections.len()).map(Some)) {
-        let cited = index.map(|index| citation(document, index));
-        for (body, source) in bodies(document, index, topology) {
-            match rules.iter_mut().find(|rule| matches!(body, Body::Tried(_)) && rule.body == body)
-            {
-                Some(rule) => {
-                    rule.sections
-                        .extend(cited.clone().filter(|cited| !rule.sections.contains(cited)));
-                    rule.sources.extend(source);
-                }
-                None => rules.push(Rule {
-                    sections: Vec::from_iter(cited.clone()),
-                    sources: Vec::from_iter(source),
-                    body,
-                }),
-            }
+    // `None` is the text before the first heading.
+    let indices = std::iter::once(None).chain((0..document.sections.len()).map(Some));
+    for index in indices {
+        for mut rule in section_rules(document, index, topology) {
+            rule.sections.extend(index.map(|index| citation(document, index)));
+            add_or_merge(&mut rules, rule);
         }
     }
     rules
 }
 
-/// The heading, after as many of those above it as tell it from others.
-fn citation(document: &Markdown, index: usize) -> String {
-    let heading = |index: usize| {
-        document.sections[index]
-            .heading
-            .replace(['"', '“', '”'], "'")
-            .split_whitespace()
-            .collect::<Vec<_>>()
-            .join(" ")
+fn add_or_merge(rules: &mut Vec<Rule>, rule: Rule) {
+    let has_scenario = matches!(rule.body, Body::Tried(_));
+    let Some(existing) = rules.iter_mut().find(|other| has_scenario && other.body == rule.body)
+    else {
+        rules.push(rule);
+        return;
     };
-    let mut cited = heading(index);
-    for above in document.lineage(Some(index)).skip(1) {
+
+    for section in rule.sections {
+        if !existing.sections.contains(&section) {
+            existing.sections.push(section);
+        }
+    }
+    existing.sources.extend(rule.sources);
+}
+
+/// Returns the heading of a section, after as many parent headings as make it unique.
+fn citation(document: &Markdown, index: usize) -> String {
+    let mut cited = quotable_heading(document, index);
+    for parent in document.lineage(Some(index)).skip(1) {
         if document.find(&cited) == [index] {
             break;
         }
-        cited = format!("{} > {cited}", heading(above));
+        cited = format!("{} > {cited}", quotable_heading(document, parent));
     }
-    if document.find(&cited) == [index] { cited } else { heading(index) }
+    if document.find(&cited) == [index] { cited } else { quotable_heading(document, index) }
 }
 
-fn is_of_redis(text: &str) -> bool {
-    mentions_redis(text) || Words::of(text).has(OF_REDIS)
+fn quotable_heading(document: &Markdown, index: usize) -> String {
+    single_spaced(&document.sections[index].heading.replace(['"', '“', '”'], "'"))
 }
 
-/// What a heading or a sentence speaks of.
+fn single_spaced(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn is_about_redis(text: &str) -> bool {
+    mentions_redis(text) || Words::of(text).has(REDIS_TERMS)
+}
+
+/// The server that a heading or a sentence is about.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Subject {
+enum MentionedServer {
     Redis,
     Other,
     Both,
 }
 
-impl Subject {
-    fn of(text: &str) -> Option<Self> {
-        match (is_of_redis(text), Words::of(text).has(OTHER_SERVERS)) {
+impl MentionedServer {
+    fn in_text(text: &str) -> Option<Self> {
+        match (is_about_redis(text), Words::of(text).has(OTHER_SERVERS)) {
             (true, true) => Some(Self::Both),
             (true, false) => Some(Self::Redis),
             (false, true) => Some(Self::Other),
@@ -119,117 +129,129 @@ impl Subject {
         }
     }
 
-    /// What the nearest heading names; `None` if that is Redis and another server. The user has
-    /// named the document, so it is about Redis.
-    fn of_section(document: &Markdown, index: Option<usize>) -> Option<Self> {
+    /// Returns the server of the nearest heading that names one; `None` if it names Redis and
+    /// another server. The default is Redis, because the user chose the document.
+    fn in_section(document: &Markdown, index: Option<usize>) -> Option<Self> {
         for above in document.lineage(index) {
-            match Self::of(&document.sections[above].heading) {
+            match Self::in_text(&document.sections[above].heading) {
                 Some(Self::Both) => return None,
-                Some(subject) if !document.is_title(above) => return Some(subject),
+                Some(server) if !document.is_title(above) => return Some(server),
                 Some(_) | None => {}
             }
         }
         Some(Self::Redis)
     }
 
-    /// What it names, or else its lead, or else the sentence that it continues: "It keeps them for
-    /// a day."
-    fn of_statement(statement: &Statement, previous: Option<Self>) -> Option<Self> {
-        let continued = previous
-            .filter(|_| statement.words.starts_with("it|its|this|they|their|data|the data|keys"));
-        Self::of(&statement.text)
-            .or_else(|| Self::of(&statement.lead.all().join(" ")))
-            .or(continued)
+    /// Returns the server that the statement or its lead names. A sentence such as "It keeps them
+    /// for a day" is about the `previous` server.
+    fn in_statement(statement: &Statement, previous: Option<Self>) -> Option<Self> {
+        let named = Self::in_text(&statement.text)
+            .or_else(|| Self::in_text(&statement.lead.all().join(" ")));
+        let refers_back = statement.words.starts_with("it|its|this|they|their|data|the data|keys");
+        if refers_back { named.or(previous) } else { named }
     }
 }
 
 /// Whether a statement without a scenario deserves a draft.
-fn is_promise(statement: &Statement, is_hypothetical: bool) -> bool {
+fn deserves_draft(statement: &Statement, is_hypothetical: bool) -> bool {
     let Statement { words, lead, text, .. } = statement;
-    if statement.is_code
-        || statement.is_instruction
-        || text.ends_with([':', '?'])
-        || words.all().len() < 3
-    {
+    let is_sentence = !text.ends_with([':', '?']) && words.all().len() >= 3;
+    if statement.is_code || statement.is_instruction || !is_sentence {
         return false;
     }
+
     let is_firm = words.has(FIRM);
     let has_number = words.all().iter().any(|word| word.parse::<f64>().is_ok());
-    let has_topic = words.has(TOPICS)
-        || (is_firm || has_number) && (words.has(WEAK_TOPICS) || lead.has(TOPICS));
+    let is_specific = is_firm || has_number;
+    let has_weak_topic = words.has(WEAK_TOPICS) || lead.has(TOPICS);
+    let has_topic = words.has(TOPICS) || (is_specific && has_weak_topic);
     let is_binding = if is_hypothetical {
         is_firm && statement.is_claim
     } else {
-        statement.is_claim || is_firm || has_number
+        statement.is_claim || is_specific
     };
     is_binding && (has_topic || words.has("must|never|always|at most|at least"))
 }
 
-/// Of one section, or of the text before the first heading. A scenario comes with the statement
-/// that it is made from.
-fn bodies(
-    document: &Markdown,
-    index: Option<usize>,
-    topology: Topology,
-) -> Vec<(Body, Option<String>)> {
-    let heading_of = |index: usize| document.sections[index].heading.as_str();
+/// Returns the words of a section's heading and its parent headings; `None` if the section is
+/// ignored.
+fn heading_path(document: &Markdown, index: Option<usize>) -> Option<Words> {
     // The document's title names its subject, whatever other words it has.
     let headings: Vec<&str> = document
         .lineage(index)
         .filter(|index| !document.is_title(*index))
-        .map(heading_of)
+        .map(|index| document.sections[index].heading.as_str())
         .collect();
-    let above = Words::of(&headings.join(" "));
-    if above.has(IGNORED) || headings.iter().any(|heading| heading.eq_ignore_ascii_case("plan")) {
-        return Vec::new();
-    }
-    let of_section = Subject::of_section(document, index);
-    let name = index.map_or("", heading_of).split_whitespace().collect::<Vec<_>>().join(" ");
-    let text = index.map_or(&document.preamble, |index| &document.sections[index].body);
+    let words = Words::of(&headings.join(" "));
+    let is_plan = headings.iter().any(|heading| heading.eq_ignore_ascii_case("plan"));
+    if words.has(IGNORED) || is_plan { None } else { Some(words) }
+}
+
+/// Returns the Rules of one section, or of the text before the first heading, without citations.
+fn section_rules(document: &Markdown, index: Option<usize>, topology: Topology) -> Vec<Rule> {
+    let Some(headings) = heading_path(document, index) else { return Vec::new() };
+    let is_hypothetical = headings.has(HYPOTHETICAL);
+    let is_factual = !is_hypothetical && !headings.has(NEGATIONS);
+    let section_server = MentionedServer::in_section(document, index);
+
+    let section = index.map(|index| &document.sections[index]);
+    let name = section.map(|section| single_spaced(&section.heading)).unwrap_or_default();
+    let text = section.map_or(&document.preamble, |section| &section.body);
     let heading = Words::of(&name);
-    let is_hypothetical = above.has(HYPOTHETICAL);
-    let is_factual = !is_hypothetical && !above.has(NEGATIONS);
-    let mut all = statements(text);
-    let has_code = all.iter().any(|statement| statement.is_code);
+
+    let mut section_statements = statements(text);
+    let has_code = section_statements.iter().any(|statement| statement.is_code);
     // A heading such as `maxmemory-policy: allkeys-lru` states a setting.
-    if !all.is_empty() {
-        all.extend(
-            statements(&name).into_iter().map(|statement| Statement { is_code: true, ..statement }),
-        );
+    if !section_statements.is_empty() {
+        for statement in statements(&name) {
+            section_statements.push(Statement { is_code: true, ..statement });
+        }
     }
-    let mut bodies = Vec::new();
-    let mut untried = Vec::new();
-    let mut subject = None;
-    for statement in all.iter().filter(|statement| !statement.is_plan) {
-        subject = Subject::of_statement(statement, subject);
-        let is_only_of_redis = match subject.or(of_section) {
-            Some(Subject::Redis) => true,
-            Some(Subject::Both) => statement.is_code && statement.words.has(OF_REDIS),
-            Some(Subject::Other) | None => continue,
+
+    let mut rules = Vec::new();
+    let mut untested = Vec::new();
+    let mut server = None;
+    for statement in section_statements.iter().filter(|statement| !statement.is_plan) {
+        server = MentionedServer::in_statement(statement, server);
+        let is_only_about_redis = match server.or(section_server) {
+            Some(MentionedServer::Redis) => true,
+            Some(MentionedServer::Both) => statement.is_code && statement.words.has(REDIS_TERMS),
+            Some(MentionedServer::Other) | None => continue,
         };
-        let is_tried = is_factual && statement.is_claim && is_only_of_redis;
-        let promises = if is_tried {
+        let scenarios = if is_factual && statement.is_claim && is_only_about_redis {
             Claim { statement, heading: &heading, topology }.promises()
         } else {
             Vec::new()
         };
-        if promises.is_empty() && is_promise(statement, is_hypothetical) {
-            untried.push(statement.text.clone());
+
+        if scenarios.is_empty() && deserves_draft(statement, is_hypothetical) {
+            untested.push(statement.text.clone());
         }
-        let source = if statement.is_code {
-            format!("code or the heading of the section {name}")
-        } else {
-            statement.text.clone()
-        };
-        bodies.extend(promises.into_iter().map(|usual| (Body::Tried(usual), Some(source.clone()))));
+        for scenario in scenarios {
+            let sources = vec![source(statement, &name)];
+            rules.push(Rule { sections: Vec::new(), sources, body: Body::Tried(scenario) });
+        }
     }
+
     // Commands under such a heading promise that they work.
     let is_procedure = heading.has("backup*|restor*|failover|scaling|recovery|tls") && has_code;
-    let is_about_redis = of_section == Some(Subject::Redis) || is_of_redis(text);
-    let has_rule = !bodies.is_empty() || !untried.is_empty();
-    if is_procedure && is_about_redis && !has_rule {
-        untried.push(format!("The commands of the section {name} work"));
+    let concerns_redis = section_server == Some(MentionedServer::Redis) || is_about_redis(text);
+    let has_rule = !rules.is_empty() || !untested.is_empty();
+    if is_procedure && concerns_redis && !has_rule {
+        untested.push(format!("The commands of the section {name} work"));
     }
-    bodies.extend((!untried.is_empty()).then_some((Body::Draft(untried), None)));
-    bodies
+
+    if !untested.is_empty() {
+        rules.push(Rule { sections: Vec::new(), sources: Vec::new(), body: Body::Draft(untested) });
+    }
+    rules
+}
+
+/// Describes where a scenario comes from. `name` is the heading of the statement's section.
+fn source(statement: &Statement, name: &str) -> String {
+    if statement.is_code {
+        format!("code or the heading of the section {name}")
+    } else {
+        statement.text.clone()
+    }
 }

@@ -11,107 +11,127 @@ use std::fmt::Write as _;
 
 const HEAD: &str = "Feature: What our Redis guarantees\n  `redis-conformance steps` lists what a \
                     scenario can say.\n";
-const OF_DRAFTS: &str = "  The name of a Rule with a scenario says what that tries. Compare it \
+const DRAFT_INSTRUCTIONS: &str =
+    "  The name of a Rule with a scenario says what that tries. Compare it \
                          with its sections.
   A draft is not tested. Give it a scenario and a name that fits, and remove its tag `@draft`; or \
                          delete it.\n";
-/// Of a statement that a draft quotes.
-const MOST_LETTERS: usize = 120;
+/// The maximum length of a quoted statement, in characters.
+const MAX_QUOTE_LENGTH: usize = 120;
 
-/// `start` is the step that starts Redis.
+/// Returns a feature that fits the use of a Redis. `start` is the step that starts Redis.
 pub(super) fn of_use(start: &str, usage: &Usage) -> String {
     let start = format!("      {start}\n");
-    let survives = |data: &str, fault: &str| {
-        format!(
-            "    Scenario: Redis is {fault}\n{start}      And clients have written {data}\n      \
-             When Redis is {fault}\n      Then no acknowledged writes are lost\n"
-        )
-    };
     let recovers = format!(
         "    Scenario: Redis is killed\n{start}      When Redis is killed\n      Then Redis \
          recovers within 2 minutes\n"
     );
+
     let mut rules = vec![("Redis comes back by itself", recovers.clone())];
     match usage.kind() {
         Some(Use::Queue) => {
-            rules.push((
-                "Jobs survive a kill and a restart",
-                survives("streams", "killed") + "\n" + &survives("streams", "deleted"),
-            ));
+            rules
+                .push(("Jobs survive a kill and a restart", survival_scenarios(&start, "streams")));
         }
         Some(Use::Store) => {
-            rules.push((
-                "Data survives a kill and a restart",
-                survives("keys", "killed") + "\n" + &survives("keys", "deleted"),
-            ));
+            rules.push(("Data survives a kill and a restart", survival_scenarios(&start, "keys")));
         }
         _ => {}
     }
-    if usage.connections.iter().any(|one| one.dial.is_some())
-        && usage.connections.iter().all(|one| one.unknown.is_none())
-    {
+
+    let can_connect = usage.connections.iter().any(|connection| connection.dial.is_some());
+    let are_all_known = usage.connections.iter().all(|connection| connection.unknown.is_none());
+    if can_connect && are_all_known {
         rules.push((
             "The applications reach Redis after a restart",
             recovers + "      And every application reaches Redis\n",
         ));
     }
-    let rules = rules.into_iter().zip(1..).map(|((rule, scenarios), number)| {
-        format!("\n  @REDIS-{number}\n  Rule: {rule}\n\n{scenarios}")
-    });
-    format!("{HEAD}{}", rules.collect::<String>())
+
+    let mut text = HEAD.to_owned();
+    for (number, (rule, scenarios)) in (1..).zip(rules) {
+        let _ = write!(text, "\n  @REDIS-{number}\n  Rule: {rule}\n\n{scenarios}");
+    }
+    text
 }
 
-/// The feature, unless the documents promise nothing, and what the user must know of it.
+/// Returns two scenarios: `data` survives when Redis is killed, and when it is deleted.
+fn survival_scenarios(start: &str, data: &str) -> String {
+    let scenarios = ["killed", "deleted"].map(|fault| {
+        format!(
+            "    Scenario: Redis is {fault}\n{start}      And clients have written {data}\n      \
+             When Redis is {fault}\n      Then no acknowledged writes are lost\n"
+        )
+    });
+    scenarios.join("\n")
+}
+
+/// Returns the feature for the documents, and a summary for the user. The feature is `None` if the
+/// documents guarantee nothing.
 pub(super) fn of_documents(
     documents: &[Markdown],
     start: &str,
     topology: Topology,
     redactor: &Redactor,
 ) -> (Option<String>, String) {
-    let (mut text, mut summary, mut number) = (format!("{HEAD}{OF_DRAFTS}"), String::new(), 0);
+    let mut text = format!("{HEAD}{DRAFT_INSTRUCTIONS}");
+    let mut summary = String::new();
+    let mut number = 0;
     for document in documents {
-        let (rules, path) = (rules(document, topology), document.path.display());
-        let drafts = rules.iter().filter(|rule| matches!(rule.body, Body::Draft(_))).count();
-        let _ = match rules.len() {
-            0 => {
-                writeln!(summary, "{path}: no promise about Redis was found. Only English is read.")
-            }
-            all => writeln!(
-                summary,
-                "{path}: Rules with a scenario: {}; drafts, which are not tested: {drafts}.",
-                all - drafts
-            ),
-        };
-        let mut repeated: Vec<&String> = rules
-            .iter()
-            .flat_map(|rule| &rule.sections)
-            .filter(|cited| document.find(cited).len() > 1)
-            .collect();
-        repeated.dedup();
-        for heading in repeated {
-            let _ = writeln!(
-                summary,
-                "{path} repeats the heading \"{heading}\". Rename one, so that a Rule can cite it."
-            );
-        }
+        let rules = rules(document, topology);
+        summarize(document, &rules, &mut summary);
         for rule in &rules {
             number += 1;
-            text.push_str(&written(rule, number, &title(document, documents), start, redactor));
+            text.push_str(&render_rule(rule, number, &title(document, documents), start, redactor));
         }
     }
     ((number > 0).then_some(text), summary)
 }
 
-/// Its path, unless that could mean another document too.
-fn title(document: &Markdown, all: &[Markdown]) -> String {
+/// Appends the number of Rules to `summary`, and the headings that are too ambiguous to cite.
+fn summarize(document: &Markdown, rules: &[Rule], summary: &mut String) {
+    let path = document.path.display();
+    if rules.is_empty() {
+        let _ =
+            writeln!(summary, "{path}: no promise about Redis was found. Only English is read.");
+        return;
+    }
+
+    let drafts = rules.iter().filter(|rule| matches!(rule.body, Body::Draft(_))).count();
+    let _ = writeln!(
+        summary,
+        "{path}: Rules with a scenario: {}; drafts, which are not tested: {drafts}.",
+        rules.len() - drafts
+    );
+
+    let mut repeated: Vec<&String> = rules
+        .iter()
+        .flat_map(|rule| &rule.sections)
+        .filter(|cited| document.find(cited).len() > 1)
+        .collect();
+    repeated.dedup();
+    for heading in repeated {
+        let _ = writeln!(
+            summary,
+            "{path} repeats the heading \"{heading}\". Rename one, so that a Rule can cite it."
+        );
+    }
+}
+
+/// Returns the name by which Rules cite a document: its path, or its first heading if the path
+/// also matches another document.
+fn title(document: &Markdown, documents: &[Markdown]) -> String {
     let path = document.path.display().to_string();
-    let is_shared = all.iter().any(|other| other.path != document.path && other.has_title(&path));
-    let title =
-        document.sections.first().filter(|_| is_shared).map_or(&path, |first| &first.heading);
+    let is_ambiguous =
+        documents.iter().any(|other| other.path != document.path && other.has_title(&path));
+    let title = match document.sections.first() {
+        Some(first) if is_ambiguous => &first.heading,
+        _ => &path,
+    };
     title.replace(['"', '“', '”'], "'").replace(char::is_control, " ")
 }
 
-fn written(
+fn render_rule(
     Rule { sections, sources, body }: &Rule,
     number: usize,
     title: &str,
@@ -126,17 +146,10 @@ fn written(
             sections.join("\", \"")
         ),
     };
-    // A line of a description could be taken for a keyword or a citation, and a comment cannot.
-    let quoted = |statement: &String| clipped(&redactor.text(statement));
-    let comments = |label: &str, all: &[String]| {
-        all.iter()
-            .map(|one| format!("    # {label}: {}\n", quoted(one)))
-            .collect::<Vec<_>>()
-            .concat()
-    };
     match body {
         Body::Tried(Usual { rule, scenario, steps }) => {
-            let (steps, sources) = (steps.replace('\n', "\n      "), comments("From", sources));
+            let steps = steps.replace('\n', "\n      ");
+            let sources = comments("From", sources, redactor);
             format!(
                 "\n  @REDIS-{number}\n  Rule: {rule}\n    {citation}\n{sources}\n    Scenario: \
                  {scenario}\n      {start}\n      {steps}\n"
@@ -145,18 +158,30 @@ fn written(
         Body::Draft(statements) => {
             format!(
                 "\n  @REDIS-{number} @draft\n  Rule: {}\n    {citation}\n{}",
-                quoted(&statements[0]),
-                comments("Also", &statements[1..])
+                shorten(&redactor.text(&statements[0])),
+                comments("Also", &statements[1..], redactor)
             )
         }
     }
 }
 
-fn clipped(statement: &str) -> String {
-    match statement.char_indices().nth(MOST_LETTERS) {
-        Some((end, _)) => format!("{}…", &statement[..end]),
-        None => statement
-            .strip_suffix(':')
-            .map_or_else(|| statement.trim_end_matches('.').to_owned(), |lead| format!("{lead} …")),
+/// Quotes statements as comments. In a description, a line could be mistaken for a keyword or a
+/// citation.
+fn comments(label: &str, statements: &[String], redactor: &Redactor) -> String {
+    let mut text = String::new();
+    for statement in statements {
+        let _ = writeln!(text, "    # {label}: {}", shorten(&redactor.text(statement)));
+    }
+    text
+}
+
+/// Cuts a long statement, and removes the final punctuation of a short one.
+fn shorten(statement: &str) -> String {
+    if let Some((end, _)) = statement.char_indices().nth(MAX_QUOTE_LENGTH) {
+        return format!("{}…", &statement[..end]);
+    }
+    match statement.strip_suffix(':') {
+        Some(lead) => format!("{lead} …"),
+        None => statement.trim_end_matches('.').to_owned(),
     }
 }

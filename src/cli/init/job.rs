@@ -13,14 +13,15 @@ const GATE: &str = "redis-conformance gate";
 /// The job, below the instructions for it. `config` is the file of `--config`.
 pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
     let here = real(Path::new("."));
-    let top = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
-    let (heading, instruction) =
-        if [top, &here].iter().any(|folder| folder.join(".gitlab-ci.yml").exists()) {
-            ("## GitLab", "Add this to .gitlab-ci.yml")
-        } else {
-            ("## GitHub", "Save this as .github/workflows/redis.yml")
-        };
-    let mut job = documented(heading).context("the manual has no CI job")?.to_owned();
+    let repository = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
+    let uses_gitlab =
+        [repository, &here].iter().any(|folder| folder.join(".gitlab-ci.yml").exists());
+    let (heading, instruction) = if uses_gitlab {
+        ("## GitLab", "Add this to .gitlab-ci.yml")
+    } else {
+        ("## GitHub", "Save this as .github/workflows/redis.yml")
+    };
+    let mut job = job_in_manual(heading).context("the manual has no CI job")?.to_owned();
 
     let mut out = String::from("\n");
     let pins = [
@@ -38,14 +39,15 @@ pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
     }
 
     if let Some(config) = config.map(real) {
-        let from_top = config.strip_prefix(top).unwrap_or(&config).to_string_lossy();
+        let from_top = config.strip_prefix(repository).unwrap_or(&config).to_string_lossy();
         job = job.replace(GATE, &format!("{GATE} --config {}", shlex::try_quote(&from_top)?));
     }
     write!(out, "{instruction}:\n{job}")?;
     Ok(out)
 }
 
-fn documented(heading: &str) -> Option<&'static str> {
+/// Returns the first YAML block after `heading` in the manual.
+fn job_in_manual(heading: &str) -> Option<&'static str> {
     let (_, section) = MANUAL.split_once(heading)?;
     let (_, block) = section.split_once("```yaml")?;
     block.split("```").next()

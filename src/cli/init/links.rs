@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The folders and manifests that exist.
+/// The existing folders and manifests that documents refer to, as real paths.
 pub(super) struct Links {
     pub(super) named: BTreeSet<PathBuf>,
     /// The manifests that commands of kubectl apply, in their order.
@@ -18,48 +18,52 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// A path counts from the folder of its document, or else from the current one.
+    /// Collects the paths. Each is relative to its document, or else to the current folder.
     pub(super) fn of<'m>(documents: impl IntoIterator<Item = &'m Markdown>) -> Self {
-        let mut paths = BTreeSet::new();
+        let mut named = BTreeSet::new();
         let mut applied = Vec::new();
         for document in documents {
-            let texts =
-                document.sections.iter().map(|section| &section.body).chain([&document.preamble]);
-            applied.extend(
-                texts
-                    .clone()
-                    .flat_map(|text| applied_paths(text))
-                    .flat_map(|path| files_of(document, &path)),
-            );
-            for word in texts.flat_map(|text| {
-                text.split(|letter: char| !letter.is_alphanumeric() && !"/._-".contains(letter))
-            }) {
-                let word = word.trim_start_matches('/').trim_end_matches('.');
-                let is_file = is_manifest_name(Path::new(word));
-                if is_file || word.contains('/') {
-                    let candidates = [document.path.with_file_name(word), word.into()];
-                    paths.extend(
-                        candidates
-                            .iter()
-                            .find(|path| if is_file { path.is_file() } else { path.is_dir() })
-                            .map(|path| real(path)),
-                    );
+            let bodies = document.sections.iter().map(|section| &section.body);
+            for text in bodies.chain([&document.preamble]) {
+                for path in applied_paths(text) {
+                    applied.extend(files_of(document, &path));
+                }
+                for word in text.split(ends_path) {
+                    named.extend(named_path(document, word));
                 }
             }
         }
-        Self { named: paths, applied }
+        Self { named, applied }
     }
 
-    /// How many of them are one of these paths, or lie below or above one. The current folder holds
-    /// all, so it says nothing.
+    /// Counts the named paths that are equal to, below or above one of `paths`. Being below the
+    /// current folder does not count, because everything is.
     pub(super) fn count(&self, paths: &[PathBuf]) -> usize {
         let here = real(Path::new("."));
         let paths: Vec<PathBuf> = paths.iter().map(|path| real(path)).collect();
         let leads_to = |link: &Path, path: &Path| {
-            link.starts_with(path) && path != here || path.starts_with(link)
+            (link.starts_with(path) && path != here) || path.starts_with(link)
         };
         self.named.iter().filter(|link| paths.iter().any(|path| leads_to(link, path))).count()
     }
+}
+
+fn ends_path(letter: char) -> bool {
+    !letter.is_alphanumeric() && !"/._-".contains(letter)
+}
+
+/// Returns the existing manifest or folder that a word of the document names.
+fn named_path(document: &Markdown, word: &str) -> Option<PathBuf> {
+    let word = word.trim_start_matches('/').trim_end_matches('.');
+    let is_file = is_manifest_name(Path::new(word));
+    if !is_file && !word.contains('/') {
+        return None;
+    }
+
+    let candidates = [document.path.with_file_name(word), word.into()];
+    let path =
+        candidates.iter().find(|path| if is_file { path.is_file() } else { path.is_dir() })?;
+    Some(real(path))
 }
 
 /// The arguments of `-f` in each `kubectl apply` or `kubectl create` of a text.
@@ -69,11 +73,11 @@ fn applied_paths(text: &str) -> Vec<String> {
         let command = command.split('#').next().unwrap_or_default();
         let words: Vec<&str> =
             command.split([' ', '\t', '\r', '=']).filter(|word| !word.is_empty()).collect();
-        if !words.contains(&"kubectl")
-            || !words.iter().any(|word| ["apply", "create"].contains(word))
-        {
+        let applies = words.iter().any(|word| ["apply", "create"].contains(word));
+        if !words.contains(&"kubectl") || !applies {
             continue;
         }
+
         for pair in words.windows(2).filter(|pair| ["-f", "--filename"].contains(&pair[0])) {
             paths.extend(pair[1].trim_matches(['"', '\'']).split(',').map(str::to_owned));
         }

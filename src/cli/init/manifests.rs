@@ -21,7 +21,9 @@ pub(super) struct Manifests {
 }
 
 impl Manifests {
-    /// The best first. A folder with a file that is no manifest cannot be read as a whole, so its
+    /// Returns the ways to name the manifests of `redis`, the best first.
+    ///
+    /// A folder with a file that is no manifest cannot be read as a whole, so its
     /// files are the last choice.
     pub(super) fn choices(redis: &Found<'_>, links: &Links) -> Vec<Self> {
         let whole = Self { paths: redis.paths(), with: redis.deployment.candidate.with.clone() };
@@ -49,31 +51,33 @@ fn plain_files(redis: &Found<'_>) -> Option<BTreeSet<PathBuf>> {
     files.iter().all(|file| ManifestFile::read(file).is_some()).then_some(files)
 }
 
-/// Of two files that define one object differently, the one that the documents apply or name wins.
-fn choose(of_redis: &Path, of_deployment: &BTreeSet<PathBuf>, links: &Links) -> Vec<PathBuf> {
+/// Chooses the files of a system. If two files define one object differently, the one that the
+/// documents apply or name wins.
+fn choose(redis_file: &Path, deployment_files: &BTreeSet<PathBuf>, links: &Links) -> Vec<PathBuf> {
     let here = real(Path::new("."));
     let is_applied = |file: &Path| links.applied.iter().any(|applied| applied == file);
-    let applied = links.applied.iter().filter(|_| is_applied(of_redis));
+    let documents_apply_redis = is_applied(redis_file);
+
+    // Earlier candidates win.
+    let mut candidates = vec![redis_file];
+    if documents_apply_redis {
+        candidates.extend(links.applied.iter().map(PathBuf::as_path));
+    }
     let named = links.named.iter().filter(|file| !is_example(&here, file));
-    let files = [of_redis]
-        .into_iter()
-        .chain(applied.chain(named).chain(of_deployment).map(PathBuf::as_path));
+    candidates.extend(named.chain(deployment_files).map(PathBuf::as_path));
+    candidates.retain(|file| file.starts_with(&here) || deployment_files.contains(*file));
 
     let mut chosen: Vec<ManifestFile> = Vec::new();
-    for file in files
-        .filter(|file| file.starts_with(&here) || of_deployment.contains(*file))
-        .filter_map(ManifestFile::read)
-    {
+    for file in candidates.into_iter().filter_map(ManifestFile::read) {
         // Servers that the documents leave out are alternatives, unless the documents do not say
         // what to apply.
-        let may_have_servers = if is_applied(of_redis) {
+        let may_have_servers = if documents_apply_redis {
             is_applied(&file.path)
         } else {
-            of_deployment.contains(&file.path)
+            deployment_files.contains(&file.path)
         };
-        let is_alternative = file.has_servers && !may_have_servers
-            || chosen.iter().any(|other| other.conflicts_with(&file));
-        if !is_alternative {
+        let has_other_servers = file.has_servers && !may_have_servers;
+        if !has_other_servers && !chosen.iter().any(|other| other.conflicts_with(&file)) {
             chosen.push(file);
         }
     }
@@ -83,7 +87,7 @@ fn choose(of_redis: &Path, of_deployment: &BTreeSet<PathBuf>, links: &Links) -> 
 struct ManifestFile {
     path: PathBuf,
     objects: Vec<Object>,
-    /// Of Redis or Sentinel.
+    /// Whether it defines a Redis or a Sentinel.
     has_servers: bool,
 }
 
@@ -93,13 +97,18 @@ impl ManifestFile {
         if !path.is_file() || is_kustomization_file(path) {
             return None;
         }
-        let set = ManifestSet::parse(&fs::read_to_string(path).ok()?, path)
-            .ok()
-            .filter(|set| !set.objects.is_empty())?;
+
+        let text = fs::read_to_string(path).ok()?;
+        let set = ManifestSet::parse(&text, path).ok()?;
+        if set.objects.is_empty() {
+            return None;
+        }
+
         let has_servers = Roles::of(&set).servers().next().is_some();
         Some(Self { path: path.to_owned(), objects: set.objects, has_servers })
     }
 
+    /// Whether both are the same file, or define one object differently. Namespaces may differ.
     fn conflicts_with(&self, other: &Self) -> bool {
         let differs = |own: &Object| {
             other.objects.iter().any(|theirs| theirs.key() == own.key() && theirs.json != own.json)

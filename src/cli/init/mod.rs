@@ -54,7 +54,7 @@ use std::{
 };
 use usual::Topology;
 
-const LEFT_OUT: &str =
+const SECRET_OMITTED: &str =
     "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";
 
 /// Write a config file and a first feature for the Redis below the current folder, and print a CI
@@ -89,7 +89,7 @@ pub(super) struct Init {
     charts: ChartFlags,
 }
 
-/// One Redis of the repository.
+/// A Redis that was discovered in the repository.
 struct Found<'d> {
     deployment: &'d Deployment,
     workload: ObjectKey,
@@ -102,23 +102,27 @@ struct Example<'f> {
     found: &'f Found<'f>,
     /// The manifests of its system.
     manifests: Manifests,
-    /// What tells it from the other Redis of its system.
+    /// The shortest name that no other Redis of its system has.
     name: String,
     topology: Topology,
-    /// The key `start` of its system.
+    /// The YAML lines of the key `start` of its system.
     start: String,
+}
+
+/// The names of the system and the feature file that `init` adds.
+struct NewSystemNames {
+    system: String,
+    feature_file: String,
 }
 
 impl Init {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
-        let (system, feature_file) = self.names();
+        let names = self.new_names();
+        let feature_file = Path::new(&names.feature_file);
         let config_file = arguments.config.as_deref().unwrap_or(Path::new(FILE));
-        let config = Config::find_before(
-            arguments.config.as_deref(),
-            Some(Path::new(&feature_file)),
-            Root::CURRENT,
-        );
-        let config = config.map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        let config =
+            Config::find_before(arguments.config.as_deref(), Some(feature_file), Root::CURRENT)
+                .map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         let mut documents = self.documents()?;
         if let Some(missing) = self.values.iter().find(|path| !path.exists()) {
             return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));
@@ -127,14 +131,7 @@ impl Init {
         let inventory =
             inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::Stop)?;
         let redactor = Redactor::default();
-        let mut found: Vec<Found<'_>> = inventory
-            .deployments
-            .iter()
-            .flat_map(|deployment| Found::all(deployment, &config, &redactor))
-            .collect();
-        if found.iter().any(|one| one.usage.development != Some(Development::Named)) {
-            found.retain(|one| one.usage.development != Some(Development::Named));
-        }
+        let found = discover_redis(&inventory.deployments, &config, &redactor);
         if found.is_empty() {
             print(
                 "Nothing was written: there is no Redis that can run here. `redis-conformance \
@@ -143,54 +140,30 @@ impl Init {
             return Ok(Exit::Undecided);
         }
 
-        let (built_in, remarks) =
-            SystemSearch { built_ins: BUILT_INS, found: &found, paths: &self.paths }
-                .run(&documents)?;
+        // Built-in systems bring their own features, so their documents need no draft.
+        let search = SystemSearch { built_ins: BUILT_INS, found: &found, paths: &self.paths };
+        let (built_in, remarks) = search.run(&documents)?;
         documents.retain(|document| {
             !built_in.iter().any(|system| system.documents.contains(&document.path))
         });
-        let example = self.example(
-            self.needing_a_feature(&found, &built_in, &documents),
-            &Links::of(&documents),
-            &config,
-        )?;
+        let candidates = self.needing_a_feature(&found, &built_in, &documents);
+        let example = self.example(candidates, &Links::of(&documents), &config)?;
 
-        let mut entries = String::new();
-        for system in
-            built_in.iter().filter(|system| !config.systems.sources.contains_key(system.name))
-        {
-            let manifests = Manifests {
-                paths: system.manifests.clone(),
-                with: system.redis.deployment.candidate.with.clone(),
-            };
-            let _ = write!(
-                entries,
-                "  {}:\n{}",
-                system.name,
-                self.source_keys(&manifests, &system.documents, &config)
-            );
-        }
+        let mut entries = self.built_in_entries(&built_in, &config);
         let are_needed = !entries.is_empty() || (example.is_some() && !documents.is_empty());
-        entries.extend(
-            example
-                .as_ref()
-                .map(|example| self.entry(example, (&system, &feature_file), &documents, &config)),
-        );
-
+        if let Some(example) = &example {
+            entries += &self.entry(example, &names, &documents, &config);
+        }
         let mut out = String::new();
         let is_new =
             write_config(config_file, &uses(&found, &redactor), &entries, are_needed, &mut out)?;
         for line in built_in.iter().map(DocumentedSystem::summary).chain(remarks) {
             let _ = writeln!(out, "{}", inert(&line));
         }
+
         if let Some(example) = &example {
-            example.write_feature(
-                Path::new(&feature_file),
-                &documents,
-                inventory.deployments.len(),
-                &redactor,
-                &mut out,
-            )?;
+            let deployments = inventory.deployments.len();
+            example.write_feature(feature_file, &documents, deployments, &redactor, &mut out)?;
         } else if built_in.is_empty() || !documents.is_empty() {
             out.push_str(
                 "No feature was written: no Redis here can be read from one path. Name its path: \
@@ -199,13 +172,31 @@ impl Init {
         }
 
         let mut systems: Vec<&str> = built_in.iter().map(|system| system.name).collect();
-        let has_entry = is_new || are_needed || config.systems.own.contains_key(&system);
+        let has_entry = is_new || are_needed || config.systems.own.contains_key(&names.system);
         if example.is_some() && has_entry {
-            systems.push(&system);
+            systems.push(&names.system);
         }
         out += &self.next_commands(config_file, &systems);
         out += &job::text(arguments.config.as_deref())?;
-        print(&out).map(|()| Exit::Conformant)
+        print(&out)?;
+        Ok(Exit::Conformant)
+    }
+
+    /// Returns the entries under `systems` for the built-in systems that the config file lacks.
+    fn built_in_entries(&self, built_in: &[DocumentedSystem<'_>], config: &Config) -> String {
+        let mut entries = String::new();
+        for system in built_in {
+            if config.systems.sources.contains_key(system.name) {
+                continue;
+            }
+            let manifests = Manifests {
+                paths: system.manifests.clone(),
+                with: system.redis.deployment.candidate.with.clone(),
+            };
+            let keys = self.source_keys(&manifests, &system.documents, config);
+            let _ = write!(entries, "  {}:\n{}", system.name, keys);
+        }
+        entries
     }
 
     /// The Redis that a new feature may be about. A built-in system brings its own features.
@@ -225,47 +216,49 @@ impl Init {
     }
 
     fn next_commands(&self, config_file: &Path, systems: &[&str]) -> String {
-        let values =
-            self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
-        let paths = self.paths.iter().map(|path| path.display().to_string());
-        let given: Vec<String> =
-            paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
+        let mut arguments = vec!["verify".to_owned()];
+        arguments.extend(self.paths.iter().map(|path| path.display().to_string()));
+        for file in &self.values {
+            arguments.extend(["--values".to_owned(), file.display().to_string()]);
+        }
+        arguments.extend(self.charts.charts().arguments(true));
 
         let mut out = format!(
             "\nCheck the uses in {}: a stated use turns warnings into errors. Then run:\n\n",
             config_file.display()
         );
-        let _ = writeln!(
-            out,
-            "  {}",
-            command_line(std::iter::once("verify").chain(given.iter().map(String::as_str)))
-        );
+        let _ = writeln!(out, "  {}", command_line(arguments.iter().map(String::as_str)));
         for system in systems {
             let _ = writeln!(out, "  {}", command_line(["verify", system].into_iter()));
         }
         out
     }
 
-    /// The name of the system, and its feature. Documents get the first file that is free.
-    fn names(&self) -> (String, String) {
-        let further = (2..)
-            .map(|number: u32| (format!("my-redis-{number}"), format!("redis-{number}.feature")));
-        let mut all =
-            std::iter::once(("my-redis".to_owned(), "redis.feature".to_owned())).chain(further);
-        all.find(|(_, file)| self.documents.is_empty() || !Path::new(file).exists())
-            .unwrap_or_default()
+    /// Chooses the names. With `--document`, they are numbered until the feature file is new.
+    fn new_names(&self) -> NewSystemNames {
+        let mut names = NewSystemNames {
+            system: "my-redis".to_owned(),
+            feature_file: "redis.feature".to_owned(),
+        };
+        let mut number: u32 = 1;
+        while !self.documents.is_empty() && Path::new(&names.feature_file).exists() {
+            number += 1;
+            names.system = format!("my-redis-{number}");
+            names.feature_file = format!("redis-{number}.feature");
+        }
+        names
     }
 
-    /// Each once, by its path from the current folder.
+    /// Reads the files of `--document`, skipping duplicates.
     fn documents(&self) -> Result<Vec<Markdown>, Problem> {
         let mut documents: Vec<Markdown> = Vec::new();
         for path in &self.documents {
-            if documents.iter().all(|known| real(&known.path) != real(path)) {
-                documents.push(
-                    Markdown::read(&normal(path))
-                        .map_err(|error| Problem::usage(format!("{error:#}")))?,
-                );
+            if documents.iter().any(|known| real(&known.path) == real(path)) {
+                continue;
             }
+            let document = Markdown::read(&normal(path))
+                .map_err(|error| Problem::usage(format!("{error:#}")))?;
+            documents.push(document);
         }
         Ok(documents)
     }
@@ -278,30 +271,18 @@ impl Init {
         links: &Links,
         config: &Config,
     ) -> Result<Option<Example<'f>>, Problem> {
-        ranked.sort_by_cached_key(|one| {
-            let candidate = &one.deployment.candidate;
-            (
-                links.applied.iter().position(|file| *file == one.own_file()).unwrap_or(usize::MAX),
-                Reverse((links.named.contains(&one.own_file()), links.count(&one.files()))),
-                !candidate.with.is_empty() || !candidate.is_one_path(),
-                Reverse(one.usage.connections.len()),
-                one.is_replica,
-            )
-        });
-        let (options, runtime) = (
-            LoadOptions::new(
-                self.charts.charts().options(&self.values, &[], config),
-                Trust::inherited(),
-            ),
-            runtime()?,
-        );
-        for one in ranked {
-            for manifests in Manifests::choices(one, links) {
+        ranked.sort_by_cached_key(|redis| ExampleRank::new(redis, links));
+        let chart_options = self.charts.charts().options(&self.values, &[], config);
+        let options = LoadOptions::new(chart_options, Trust::inherited());
+        let runtime = runtime()?;
+
+        for redis in ranked {
+            for manifests in Manifests::choices(redis, links) {
                 let deployment = runtime.block_on(Box::pin(
                     Candidate::of_paths(&manifests.paths, &options).load(&options),
                 ));
                 let Ok((set, _)) = &deployment.loaded else { continue };
-                if let Some(example) = Example::of(one, manifests, set, &deployment.roles) {
+                if let Some(example) = Example::new(redis, manifests, set, &deployment.roles) {
                     return Ok(Some(example));
                 }
             }
@@ -309,11 +290,11 @@ impl Init {
         Ok(None)
     }
 
-    /// The entry under `systems` for the new feature.
+    /// Returns the entry under `systems` for the new feature.
     fn entry(
         &self,
         example: &Example<'_>,
-        (system, feature): (&str, &str),
+        NewSystemNames { system, feature_file }: &NewSystemNames,
         documents: &[Markdown],
         config: &Config,
     ) -> String {
@@ -322,7 +303,7 @@ impl Init {
         let keys = self.source_keys(&example.manifests, &documents, config);
         format!(
             "  {system}:\n    features: {}\n{keys}{}",
-            from_config(Path::new(feature), config),
+            from_config(Path::new(feature_file), config),
             example.start
         )
     }
@@ -334,30 +315,81 @@ impl Init {
         documents: &[PathBuf],
         config: &Config,
     ) -> String {
-        let text = |path: &Path| from_config(path, config);
-        let texts = |paths: &[PathBuf]| paths.iter().map(|path| text(path)).collect::<Value>();
+        let list = |paths: &[PathBuf]| {
+            paths.iter().map(|path| from_config(path, config)).collect::<Value>()
+        };
+        let manifests = match paths.as_slice() {
+            [path] => Value::from(from_config(path, config)),
+            _ => list(paths),
+        };
         let charts = self.charts.charts();
         let set: Vec<String> = charts.set.iter().map(|set| charts.secrets.redacted(set)).collect();
-        let remark = if set == charts.set { "" } else { LEFT_OUT };
+        let remark = if set == charts.set { "" } else { SECRET_OMITTED };
         let keys = [
-            (
-                "manifests",
-                if paths.len() == 1 { Value::from(text(&paths[0])) } else { texts(paths) },
-            ),
-            ("with", texts(with)),
-            ("values", texts(&self.values)),
+            ("manifests", manifests),
+            ("with", list(with)),
+            ("values", list(&self.values)),
             ("set", set.into()),
             ("version", charts.chart_version.into()),
             ("release-name", charts.release_name.into()),
             ("release-namespace", charts.release_namespace.into()),
             ("release", charts.releases.into()),
-            ("documents", texts(documents)),
+            ("documents", list(documents)),
         ];
-        let keys = keys.iter().filter(|(_, value)| {
-            !value.is_null() && value.as_array().is_none_or(|items| !items.is_empty())
-        });
-        let lines: Vec<String> = keys.map(|(key, value)| format!("    {key}: {value}\n")).collect();
-        lines.concat() + remark
+
+        let mut lines = String::new();
+        for (key, value) in keys {
+            let is_empty = value.is_null() || value.as_array().is_some_and(Vec::is_empty);
+            if !is_empty {
+                let _ = writeln!(lines, "    {key}: {value}");
+            }
+        }
+        lines + remark
+    }
+}
+
+/// Returns each Redis of the deployments. Those named for development count only if there is no
+/// other.
+fn discover_redis<'d>(
+    deployments: &'d [Deployment],
+    config: &Config,
+    redactor: &Redactor,
+) -> Vec<Found<'d>> {
+    let mut discovered = Vec::new();
+    for deployment in deployments {
+        discovered.extend(Found::in_deployment(deployment, config, redactor));
+    }
+    if discovered.iter().any(|redis| redis.usage.development != Some(Development::Named)) {
+        discovered.retain(|redis| redis.usage.development != Some(Development::Named));
+    }
+    discovered
+}
+
+/// Orders the candidates for the example. The least is the best, and earlier fields weigh more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ExampleRank {
+    /// The position of its file among the files that the documents apply.
+    apply_order: usize,
+    is_named: Reverse<bool>,
+    links: Reverse<usize>,
+    needs_several_paths: bool,
+    connections: Reverse<usize>,
+    is_replica: bool,
+}
+
+impl ExampleRank {
+    fn new(redis: &Found<'_>, links: &Links) -> Self {
+        let candidate = &redis.deployment.candidate;
+        let own_file = redis.own_file();
+        let apply_order = links.applied.iter().position(|file| *file == own_file);
+        Self {
+            apply_order: apply_order.unwrap_or(usize::MAX),
+            is_named: Reverse(links.named.contains(&own_file)),
+            links: Reverse(links.count(&redis.files())),
+            needs_several_paths: !candidate.with.is_empty() || !candidate.is_one_path(),
+            connections: Reverse(redis.usage.connections.len()),
+            is_replica: redis.is_replica,
+        }
     }
 }
 
@@ -379,20 +411,26 @@ impl<'d> Found<'d> {
             .collect()
     }
 
-    fn all(deployment: &'d Deployment, config: &Config, redactor: &Redactor) -> Vec<Self> {
+    /// Returns each Redis of a deployment, and adds the deployment's secrets to `redactor`.
+    fn in_deployment(
+        deployment: &'d Deployment,
+        config: &Config,
+        redactor: &Redactor,
+    ) -> Vec<Self> {
         let Ok((set, _)) = &deployment.loaded else { return Vec::new() };
         let index = Index::of(set);
         let roles = Roles::of_index(&index);
         let applications = Applications::of(&index, &roles);
         applications.teach_secrets(redactor);
         set.teach_secrets(redactor);
-        let all = roles.redis.iter().map(|redis| Self {
+
+        let discovered = roles.redis.iter().map(|redis| Self {
             deployment,
             workload: redis.server.id.workload.clone(),
             is_replica: redis.replicates,
             usage: config.usage(&applications, redis),
         });
-        all.collect()
+        discovered.collect()
     }
 
     fn paths(&self) -> Vec<PathBuf> {
@@ -406,7 +444,8 @@ impl<'d> Found<'d> {
 }
 
 impl<'f> Example<'f> {
-    fn of(
+    /// Returns `None` if `set` lacks the Redis, or if the Redis has no unique name there.
+    fn new(
         found: &'f Found<'f>,
         manifests: Manifests,
         set: &ManifestSet,
@@ -414,24 +453,26 @@ impl<'f> Example<'f> {
     ) -> Option<Self> {
         let key = &found.workload;
         let redis = roles.redis.iter().find(|redis| redis.server.id.workload == *key)?;
-        let others = || {
-            roles
-                .redis
-                .iter()
-                .map(|other| &other.server.id.workload)
-                .filter(|other| *other != key)
-                .filter_map(|other| set.get(other))
-        };
+
+        let others: Vec<_> = roles
+            .redis
+            .iter()
+            .map(|other| &other.server.id.workload)
+            .filter(|other| *other != key)
+            .filter_map(|other| set.get(other))
+            .collect();
         let names = [
             key.name.clone(),
             format!("{}/{}", key.namespace, key.name),
             format!("{}/{}/{}", key.namespace, key.kind, key.name),
         ];
-        let name = names.into_iter().find(|name| !others().any(|other| other.is_called(name)))?;
+        let name =
+            names.into_iter().find(|name| !others.iter().any(|other| other.is_called(name)))?;
+
         let peers = peers(roles, redis);
+        let redis_workloads = peers.iter().filter(|(_, is_sentinel)| !is_sentinel).count();
         let topology = Topology {
-            has_replicas: redis.server.replicas != Some(1)
-                || peers.iter().filter(|(_, is_sentinel)| !is_sentinel).count() > 1,
+            has_replicas: redis.server.replicas != Some(1) || redis_workloads > 1,
             has_sentinels: peers.iter().any(|(_, is_sentinel)| *is_sentinel),
             is_cluster: redis.is_cluster(),
             is_compose: set.get(key)?.is_of_compose(),
@@ -467,7 +508,7 @@ impl<'f> Example<'f> {
     }
 }
 
-/// A path as the config file names it.
+/// Makes a path relative to the folder of the config file.
 fn from_config(path: &Path, config: &Config) -> String {
     let here = relative(&real(&config.folder), &real(Path::new(".")));
     if here == Path::new(".") {
@@ -489,7 +530,7 @@ fn write_config(
     let settings = format!("{uses}{systems}");
     let is_new = create(file, &settings, out)?;
 
-    if entries.contains(LEFT_OUT) {
+    if entries.contains(SECRET_OMITTED) {
         let _ = writeln!(
             out,
             "A secret of --set is not written to the config file. Pass it to `verify` by --set \
@@ -504,45 +545,46 @@ fn write_config(
     Ok(is_new)
 }
 
-/// Writes a file unless it exists, and says which. Returns whether it wrote it.
+/// Writes a file unless it exists, and reports the outcome in `out`. Returns whether it wrote it.
 fn create(path: &Path, text: &str, out: &mut String) -> Result<bool, Problem> {
-    let is_new = match fs::File::create_new(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => false,
-        file => file
-            .and_then(|mut file| file.write_all(text.as_bytes()))
-            .map(|()| true)
-            .with_context(|| format!("{} cannot be written", path.display()))?,
-    };
-    let _ = writeln!(
-        out,
-        "{}",
-        if is_new {
-            format!("Wrote {}.", path.display())
-        } else {
-            format!("{} exists and was left as it is.", path.display())
+    let written = match fs::File::create_new(path) {
+        Ok(mut file) => file.write_all(text.as_bytes()),
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
+            let _ = writeln!(out, "{} exists and was left as it is.", path.display());
+            return Ok(false);
         }
-    );
-    Ok(is_new)
+        Err(error) => Err(error),
+    };
+    written.with_context(|| format!("{} cannot be written", path.display()))?;
+    let _ = writeln!(out, "Wrote {}.", path.display());
+    Ok(true)
 }
 
+/// Returns the key `uses` of the config file, with a line for each name of a Redis.
 fn uses(found: &[Found<'_>], redactor: &Redactor) -> String {
     let mut by_name: BTreeMap<&str, Vec<&Usage>> = BTreeMap::new();
-    found.iter().for_each(|one| by_name.entry(&one.workload.name).or_default().push(&one.usage));
-    let line = |(name, all): (&str, Vec<&Usage>)| match all[0]
-        .purpose
-        .as_ref()
-        .filter(|_| all.iter().all(|usage| usage.kind() == all[0].kind()))
+    for redis in found {
+        by_name.entry(&redis.workload.name).or_default().push(&redis.usage);
+    }
+
+    let mut text = "# What each Redis is used for: cache, queue or store.\nuses:\n".to_owned();
+    for (name, usages) in by_name {
+        text += &use_line(name, &usages, redactor);
+    }
+    text
+}
+
+/// Returns the line for all Redis called `name`. It is commented out if their use is unclear.
+fn use_line(name: &str, usages: &[&Usage], redactor: &Redactor) -> String {
+    let first = usages[0];
+    if let Some(purpose) = &first.purpose
+        && usages.iter().all(|usage| usage.kind() == first.kind())
     {
-        Some(purpose) => format!(
-            "  {name}: {} # {}\n",
-            purpose.kind,
-            redactor.text(&purpose.evidence).replace(char::is_control, " ")
-        ),
-        None if all.iter().any(|usage| usage.purpose.is_some()) => {
-            format!("  # {name}: store # several Redis have this name, and their uses differ\n")
-        }
-        None => format!("  # {name}: store # nothing shows its use\n"),
-    };
-    "# What each Redis is used for: cache, queue or store.\nuses:\n".to_owned()
-        + &by_name.into_iter().map(line).collect::<String>()
+        let evidence = redactor.text(&purpose.evidence).replace(char::is_control, " ");
+        format!("  {name}: {} # {evidence}\n", purpose.kind)
+    } else if usages.iter().any(|usage| usage.purpose.is_some()) {
+        format!("  # {name}: store # several Redis have this name, and their uses differ\n")
+    } else {
+        format!("  # {name}: store # nothing shows its use\n")
+    }
 }

@@ -1,10 +1,11 @@
-//! The key `start` of a new system: only what sets Redis up starts beside it.
+//! Writes the key `start` of a new system, which lists the workloads that run beside Redis. At
+//! first these are only the workloads that set Redis up.
 
 use crate::manifest::{ManifestSet, Object, Roles};
 use serde_json::Value;
 
-/// The comment names at most so many other workloads.
-const MOST_NAMED: usize = 10;
+/// The maximum number of other workloads that the comment suggests.
+const MAX_SUGGESTIONS: usize = 10;
 
 /// The lines of the key, with a comment that names what else could start.
 pub(super) fn key(set: &ManifestSet, roles: &Roles) -> String {
@@ -14,7 +15,7 @@ pub(super) fn key(set: &ManifestSet, roles: &Roles) -> String {
         .into_iter()
         .map(name)
         .filter(|name| !started.contains(name))
-        .take(MOST_NAMED)
+        .take(MAX_SUGGESTIONS)
         .collect();
     let examples = if others.is_empty() {
         String::new()

@@ -1,9 +1,10 @@
-//! Splits the text of a section into statements, and tells claims from advice and instructions.
+//! Splits the text of a section into statements, and classifies each as a claim, an
+//! instruction or a plan.
 
 use super::words::{NEGATIONS, Words, is};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
-/// After these a sentence says what could be, or what holds somewhere else.
+/// Phrases that mark a sentence as hypothetical, or as true only in another environment.
 const HEDGES: &str = "may|might|could|would|can be|you \
      can|consider|recommend*|optional*|option|later|future|planned|unless|either|alternativ*\
      |instead|example|e g|such as|previous*|formerly|used to|by default|defaults|default value|to \
@@ -11,7 +12,7 @@ const HEDGES: &str = "may|might|could|would|can be|you \
      using|only if|only when|with the \
      flag|supports|was|were|had|removed|dropped|deprecated|rarely|seldom|sometimes|usually|avoid*\
      |prevent*|development|dev|staging|for production|in production|non production";
-/// With these a sentence says what is not so yet.
+/// Phrases that mark a sentence as a plan for the future.
 const PLANS: &str = "yet|todo|tbd|planned|plan to|plans to|plan is|we will|we ll|we want|we \
                      should|we need to|going to|intend*|propos*|upcoming|soon|future|roadmap|next \
                      release|next quarter|next sprint|next step*|to be done|to be added|will be \
@@ -19,10 +20,13 @@ const PLANS: &str = "yet|todo|tbd|planned|plan to|plans to|plan is|we will|we ll
                      changed|will get|will move|will switch|should be set|should be enabled|needs \
                      to be";
 /// A sentence that begins with one of these tells the reader to do something.
-const INSTRUCTIONS: &str = "add|adjust|apply|change|check|choose|configure|connect|consider|copy|create|delete|deploy|disable|edit|enable|encrypt|\
-    ensure|generate|import|install|make sure|modify|monitor|mount|open|or|please|provide|register|remove|replace|restrict|review|run|see|\
-    set|start|stop|test|to|try|update|use|verify|view|wait|you can|you may|for better|for maximum|if your";
-/// What may follow `if` in a promise about a fault.
+const INSTRUCTIONS: &str = "add|adjust|apply|change|check|choose|configure|\
+    connect|consider|copy|create|delete|deploy|disable|edit|enable|encrypt|\
+    ensure|generate|import|install|make sure|modify|monitor|mount|open|or|\
+    please|provide|register|remove|replace|restrict|review|run|see|\
+    set|start|stop|test|to|try|update|use|verify|view|wait|\
+    you can|you may|for better|for maximum|if your";
+/// Words after `if` that describe a fault. Such a condition does not weaken a guarantee.
 const FAULTS: &str =
     "restart*|delet*|crash*|kill*|fail*|dies|goes|reschedul*|recreat*|pressure|full|reach*";
 
@@ -34,73 +38,86 @@ pub(super) struct Statement {
     /// The sentence that introduces its list or its code.
     pub(super) lead: Words,
     pub(super) is_code: bool,
-    /// It tells the reader what to do.
+    /// Whether it tells the reader to do something.
     pub(super) is_instruction: bool,
-    /// It says what is not so yet.
+    /// Whether it describes the future.
     pub(super) is_plan: bool,
-    /// It says what is so: it is no advice, question, comparison or special case.
+    /// Whether it states a fact, as opposed to advice, a question, a comparison or a special case.
     pub(super) is_claim: bool,
 }
 
 impl Statement {
-    /// Its parts between punctuation. A negation reaches no further.
+    /// Splits the statement at punctuation and conjunctions. A negation applies to one clause.
     pub(super) fn clauses(&self) -> Vec<Words> {
-        let text = [", ", " - ", " but ", " and ", " so "]
-            .iter()
-            .fold(self.text.clone(), |text, mark| text.replace(mark, ";"));
+        let mut text = self.text.clone();
+        for separator in [", ", " - ", " but ", " and ", " so "] {
+            text = text.replace(separator, ";");
+        }
         text.split([';', '—', '–', '(', ')']).map(Words::of).collect()
     }
 }
 
 fn is_plan(words: &Words) -> bool {
-    let awaits_a_change =
-        words.around("once|after|until").iter().any(|(_, after)| after.first() == Some(&"we"))
-            || words.has("once|until")
-                && words
-                    .has("is set|is enabled|is added|is configured|is merged|is in place|lands");
-    awaits_a_change || words.has(PLANS) || words.starts_with("plan|goal|idea")
+    let conditions = words.around("once|after|until");
+    let awaits_authors = conditions.iter().any(|condition| condition.after.first() == Some(&"we"));
+    let awaits_change = words.has("once|until")
+        && words.has("is set|is enabled|is added|is configured|is merged|is in place|lands");
+    let is_called_plan = words.has(PLANS) || words.starts_with("plan|goal|idea");
+    awaits_authors || awaits_change || is_called_plan
 }
 
+/// Whether the words are a plan, are hypothetical, or have a condition other than a fault.
 fn is_hedged(words: &Words) -> bool {
-    let is_of_fault =
-        |after: &[&str]| after.iter().any(|word| is(word, FAULTS) || word.parse::<u64>().is_ok());
-    is_plan(words)
-        || words.has(HEDGES)
-        || words.around("if").iter().any(|(_, after)| !is_of_fault(after.as_slice()))
+    let conditions = words.around("if");
+    let has_other_condition = conditions.iter().any(|condition| !names_fault(&condition.after));
+    is_plan(words) || words.has(HEDGES) || has_other_condition
 }
 
-/// `Backup: Consider …` begins after its label.
+fn names_fault(words: &[&str]) -> bool {
+    words.iter().any(|word| is(word, FAULTS) || word.parse::<u64>().is_ok())
+}
+
+/// Whether the text starts with an imperative, possibly after a label: `Backup: Consider …`.
 fn is_instruction(text: &str) -> bool {
-    let parts = [Some(text), text.split_once(": ").map(|(_, rest)| rest)];
-    parts.into_iter().flatten().any(|part| Words::of(part).starts_with(INSTRUCTIONS))
+    let is_imperative = |part: &str| Words::of(part).starts_with(INSTRUCTIONS);
+    is_imperative(text) || text.split_once(": ").is_some_and(|(_, rest)| is_imperative(rest))
 }
 
+/// Collects statements from the events of the Markdown parser.
 #[derive(Default)]
-struct Reader {
+struct StatementReader {
     statements: Vec<Statement>,
-    /// The block that is being read.
+    /// The text of the current block.
     text: String,
-    /// The last sentence before it.
-    last: String,
-    /// What introduces each list that it is in.
+    /// The last sentence before the current block.
+    last_sentence: String,
+    /// The sentence that introduces each enclosing list.
     leads: Vec<String>,
+    /// The number of cells read in the current table row.
     cells: usize,
-    /// The block is a task that is not done.
+    /// Whether the current block is an unchecked item of a task list.
     is_open_task: bool,
 }
 
-impl Reader {
-    fn push(&mut self, text: String, is_code: bool, is_open: bool) {
-        let leads: Vec<&str> =
-            self.leads.iter().chain(is_code.then_some(&self.last)).map(String::as_str).collect();
-        let (words, lead) = (Words::of(&text), Words::of(&leads.join(" ")));
+impl StatementReader {
+    /// Adds a statement. With `is_uncertain`, its context rules out that it is a claim.
+    fn push(&mut self, text: String, is_code: bool, is_uncertain: bool) {
+        let mut leads: Vec<&str> = self.leads.iter().map(String::as_str).collect();
+        if is_code {
+            leads.push(&self.last_sentence);
+        }
+        let words = Words::of(&text);
+        let lead = Words::of(&leads.join(" "));
+
+        // Code is classified by its lead alone.
+        let is_prose = !is_code;
         let is_instruction =
-            !is_code && is_instruction(&text) || leads.iter().any(|lead| is_instruction(lead));
-        let is_open = is_open
-            || is_hedged(&lead)
-            || lead.has(NEGATIONS)
-            || !is_code && (is_hedged(&words) || text.ends_with('?'));
-        let is_plan = self.is_open_task || is_plan(&lead) || !is_code && is_plan(&words);
+            (is_prose && is_instruction(&text)) || leads.iter().any(|lead| is_instruction(lead));
+        let is_plan = self.is_open_task || is_plan(&lead) || (is_prose && is_plan(&words));
+        let has_uncertain_lead = is_hedged(&lead) || lead.has(NEGATIONS);
+        let has_uncertain_text = is_prose && (is_hedged(&words) || text.ends_with('?'));
+        let is_uncertain = is_uncertain || has_uncertain_lead || has_uncertain_text;
+
         self.statements.push(Statement {
             text,
             words,
@@ -108,21 +125,24 @@ impl Reader {
             is_code,
             is_instruction,
             is_plan,
-            is_claim: !is_open && !is_instruction,
+            is_claim: !is_uncertain && !is_instruction,
         });
     }
 
     fn end_prose(&mut self) {
-        // A row with several values compares things. In a paragraph, a condition holds for the
-        // sentences after it too.
-        let mut is_open = std::mem::take(&mut self.cells) > 2 || self.is_open_task;
+        // A row with several values compares things.
+        let is_comparison = std::mem::take(&mut self.cells) > 2;
+        let mut is_uncertain = is_comparison || self.is_open_task;
         for sentence in sentences(&std::mem::take(&mut self.text)) {
-            self.push(sentence.clone(), false, is_open);
-            is_open |= is_hedged(&Words::of(&sentence));
-            (self.last, self.is_open_task) = (sentence, false);
+            self.push(sentence.clone(), false, is_uncertain);
+            // In a paragraph, a condition holds for the sentences after it too.
+            is_uncertain |= is_hedged(&Words::of(&sentence));
+            self.last_sentence = sentence;
+            self.is_open_task = false;
         }
     }
 
+    /// Adds the current block of code without its comments.
     fn end_code(&mut self) {
         let code = std::mem::take(&mut self.text);
         let lines = code.lines().map(|line| line.split('#').next().unwrap_or_default());
@@ -130,12 +150,15 @@ impl Reader {
     }
 }
 
+/// Splits Markdown into statements. Skips struck-out text, table headers and front matter.
 pub(super) fn statements(markdown: &str) -> Vec<Statement> {
-    let (mut reader, mut is_struck) = (Reader::default(), false);
+    let mut reader = StatementReader::default();
+    let mut is_struck = false;
     let options = Options::ENABLE_TABLES
         | Options::ENABLE_TASKLISTS
         | Options::ENABLE_STRIKETHROUGH
         | Options::ENABLE_YAML_STYLE_METADATA_BLOCKS;
+
     for event in Parser::new_ext(markdown, options) {
         match event {
             Event::Text(text) | Event::Code(text) if !is_struck => reader.text.push_str(&text),
@@ -144,19 +167,22 @@ pub(super) fn statements(markdown: &str) -> Vec<Statement> {
             Event::Start(Tag::Strikethrough) => is_struck = true,
             Event::End(TagEnd::Strikethrough) => is_struck = false,
             Event::Start(Tag::TableCell) => {
-                reader.text.push_str(if reader.cells == 0 { "" } else { " | " });
+                if reader.cells > 0 {
+                    reader.text.push_str(" | ");
+                }
                 reader.cells += 1;
             }
             Event::Start(Tag::List(_)) => {
                 reader.end_prose();
-                reader.leads.push(std::mem::take(&mut reader.last));
+                reader.leads.push(std::mem::take(&mut reader.last_sentence));
             }
             Event::End(TagEnd::List(_)) => {
                 reader.leads.pop();
-                reader.last.clear();
+                reader.last_sentence.clear();
             }
             Event::End(TagEnd::TableHead | TagEnd::MetadataBlock(_)) => {
-                (reader.text, reader.cells) = (String::new(), 0);
+                reader.text.clear();
+                reader.cells = 0;
             }
             Event::End(TagEnd::CodeBlock) => reader.end_code(),
             Event::Start(Tag::CodeBlock(_) | Tag::Paragraph | Tag::Table(_))
@@ -169,20 +195,23 @@ pub(super) fn statements(markdown: &str) -> Vec<Statement> {
     reader.statements
 }
 
-/// Each on one line.
+/// Splits prose into sentences without line breaks.
 fn sentences(text: &str) -> Vec<String> {
-    let (mut all, mut is_over) = (Vec::<String>::new(), true);
-    for word in text
+    let words = text
         .split(|letter: char| letter.is_whitespace() || letter.is_control())
-        .filter(|word| !word.is_empty())
-    {
-        match all.last_mut().filter(|_| !is_over || word.starts_with(char::is_lowercase)) {
-            Some(sentence) => sentence.extend([" ", word]),
-            None => all.push(word.to_owned()),
+        .filter(|word| !word.is_empty());
+
+    let mut sentences: Vec<String> = Vec::new();
+    let mut has_ended = true;
+    for word in words {
+        let continues_sentence = !has_ended || word.starts_with(char::is_lowercase);
+        match sentences.last_mut() {
+            Some(sentence) if continues_sentence => sentence.extend([" ", word]),
+            _ => sentences.push(word.to_owned()),
         }
-        is_over = word.ends_with(['.', '!', '?', '。']) && !word.ends_with("e.g.");
+        has_ended = word.ends_with(['.', '!', '?', '。']) && !word.ends_with("e.g.");
     }
-    all
+    sentences
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
-//! The usual promises: which claim makes one, and the scenario that tries it. Where a claim can be
-//! read in two ways, it makes none.
+//! Recognizes common guarantees in a statement of a document, and writes a scenario for each.
+//!
+//! It matches English phrases, such as "survives a restart". An ambiguous statement gets no
+//! scenario. In a list of phrases, `|` separates them and `*` stands for the rest of a word.
 
 use super::{
     statements::Statement,
-    words::{NEGATIONS, Words, is},
+    words::{NEGATIONS, WordContext, Words, is},
 };
 
-/// What decides whether a scenario fits a deployment.
+/// The traits of a deployment that decide which scenarios fit it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Topology {
     pub(super) has_replicas: bool,
@@ -18,14 +20,14 @@ pub(super) struct Topology {
 /// A Rule with its scenario.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Usual {
-    /// Says what the steps try, and no more.
+    /// The name of the Rule. It claims no more than the steps test.
     pub(super) rule: String,
     pub(super) scenario: String,
-    /// Those after the start of Redis, one a line.
+    /// The steps after the start of Redis, one per line.
     pub(super) steps: String,
 }
 
-/// A claim about Redis, in its section.
+/// A statement that asserts something about Redis, with the heading of its section.
 pub(super) struct Claim<'c> {
     pub(super) statement: &'c Statement,
     pub(super) heading: &'c Words,
@@ -36,7 +38,8 @@ const LIMITS: &str = "within|under|at most|up to|less than|no more than|not more
 const RESTARTS: &str =
     "restart*|reboot*|crash*|kill*|reschedul*|recreat*|redeploy*|pod is deleted|pod deletion*";
 const LOSS: &str = "lost|lose|loses|losing|loss|wiped";
-const ASKS_FOR_PASSWORD: &str = "requires a password|require a password|needs a password|need a password|asks for a \
+const ASKS_FOR_PASSWORD: &str = "\
+     requires a password|require a password|needs a password|need a password|asks for a \
      password|password is required|password protected|protected by a password|protected with a \
      password|secured with a password|secured by a password|behind a password|authenticate with a \
      password|authenticates with a password|uses password authentication|requires \
@@ -44,6 +47,7 @@ const ASKS_FOR_PASSWORD: &str = "requires a password|require a password|needs a 
      requirepass|authentication password";
 const NEVER_WITHOUT_PASSWORD: &str = "cannot connect without|nobody can connect without|no client \
                                       can connect without|never runs without";
+const AUTHENTICATION: &str = "password*|requirepass|auth|authenticat*|unauthenticated";
 const POLICIES: [&str; 8] = [
     "noeviction",
     "allkeys-lru",
@@ -55,390 +59,477 @@ const POLICIES: [&str; 8] = [
     "volatile-ttl",
 ];
 
-fn usual(rule: impl Into<String>, scenario: impl Into<String>, steps: impl Into<String>) -> Usual {
-    Usual { rule: rule.into(), scenario: scenario.into(), steps: steps.into() }
+impl Usual {
+    fn new(rule: impl Into<String>, scenario: impl Into<String>, steps: impl Into<String>) -> Self {
+        Self { rule: rule.into(), scenario: scenario.into(), steps: steps.into() }
+    }
+
+    /// A scenario in which clients write keys, Redis suffers `fault`, and `check` must hold.
+    fn after_writes(rule: String, writes: &str, fault: &str, check: &str) -> Self {
+        let steps = format!("And clients {writes} keys\nWhen Redis is {fault}\nThen {check}");
+        Self::new(rule, format!("Redis is {fault}"), steps)
+    }
 }
 
-/// The value, if all are the same.
-fn only<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Option<T> {
+/// Returns the common value; `None` if there are no values or they differ.
+fn unanimous<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Option<T> {
     let first = values.next()?;
     values.all(|value| value == first).then_some(first)
 }
 
 impl Claim<'_> {
+    /// Returns a Rule for each common guarantee that the claim makes.
     pub(super) fn promises(&self) -> Vec<Usual> {
-        let mut all = self.settings();
+        let mut rules = self.settings();
         if self.statement.is_code {
-            all.extend(self.backup());
-        } else {
-            all.extend(self.faults().filter_map(|fault| self.persistence(fault)));
-            all.extend(
-                [self.snapshots(), self.failover(), self.login(), self.exposure()]
-                    .into_iter()
-                    .flatten(),
-            );
-            all.extend(self.eviction().filter(|_| all.is_empty()));
+            rules.extend(self.backup());
+            return rules;
         }
-        all
+
+        for fault in self.faults() {
+            rules.extend(self.persistence(fault));
+        }
+        rules.extend(self.snapshots());
+        rules.extend(self.failover());
+        rules.extend(self.login());
+        rules.extend(self.exposure());
+        if rules.is_empty() {
+            rules.extend(self.eviction());
+        }
+        rules
     }
 
-    /// Whether the clauses with one of these phrases affirm or deny it. `None` if none has one,
-    /// they disagree, or one denies twice.
+    /// Whether the clauses with one of these phrases affirm or deny it. `None` if no clause has
+    /// one, the clauses disagree, or there is a double negation.
     fn affirms(&self, phrases: &str) -> Option<bool> {
         let clauses = self.statement.clauses();
-        let negations = only(
-            clauses
-                .iter()
-                .filter(|clause| clause.has(phrases))
-                .map(|clause| clause.count(NEGATIONS)),
-        )?;
-        (negations < 2).then_some(negations == 0)
+        let matching = clauses.iter().filter(|clause| clause.has(phrases));
+        match unanimous(matching.map(|clause| clause.count(NEGATIONS)))? {
+            0 => Some(true),
+            1 => Some(false),
+            _ => None,
+        }
     }
 
     fn has(&self, phrases: &str) -> bool {
         self.statement.words.has(phrases)
     }
 
-    /// `None` if nothing restarts, and `false` if something else does, such as an application.
-    fn redis_restarts(&self) -> Option<bool> {
-        let is_of_redis = |(before, after): &(Vec<&str>, Vec<&str>)| {
-            let is_filler = |word: &str| {
-                is(
-                    word,
-                    "a|an|the|its|is|are|gets|s|pod|pods|container|containers|process|instance|deleted|or",
-                )
-            };
-            let mut before = before.iter().copied().filter(|word| !is_filler(word));
-            let of = after
-                .iter()
-                .copied()
-                .skip(1)
-                .find(|word| !is_filler(word))
-                .filter(|_| after.first() == Some(&"of"));
-            let is_redis = |word: &str| is(word, "redis|valkey|it|master");
-            match before.next() {
-                _ if of.is_some() => of.is_some_and(is_redis),
-                Some("server") => before.next().is_some_and(is_redis),
-                word => word.is_none_or(|word| {
-                    is_redis(word)
-                        || is(word, "across|on|upon|after|between|at|if|when|every|each|surviv*")
-                }),
+    /// Finds out what restarts, from the statement, or else its lead, or else the heading.
+    fn restart_target(&self) -> RestartTarget {
+        for words in [&self.statement.words, &self.statement.lead, self.heading] {
+            let mentions = words.around(RESTARTS);
+            if mentions.iter().any(is_restart_of_redis) {
+                return RestartTarget::Redis;
             }
-        };
-        let texts = [&self.statement.words, &self.statement.lead, self.heading];
-        texts
-            .iter()
-            .map(|words| words.around(RESTARTS))
-            .find(|all| !all.is_empty())
-            .map(|all| all.iter().any(is_of_redis))
+            if !mentions.is_empty() {
+                return RestartTarget::Other;
+            }
+        }
+        RestartTarget::Nothing
     }
 
-    /// The faults that it speaks of. If it names none, a restart is meant.
-    fn faults(&self) -> impl Iterator<Item = &'static str> {
+    /// Returns the faults that the claim names, as steps word them. The default is a restart.
+    fn faults(&self) -> Vec<&'static str> {
+        let mut faults = Vec::new();
         let is_crash = self.has("crash*|kill*");
-        let is_restart =
-            !is_crash || self.has("restart*|reboot*|reschedul*|recreat*|redeploy*|delet*");
-        let restart =
-            if self.topology.is_compose && self.has("restart*") { "terminated" } else { "deleted" };
-        is_crash.then_some("killed").into_iter().chain(is_restart.then_some(restart))
+        if is_crash {
+            faults.push("killed");
+        }
+        if !is_crash || self.has("restart*|reboot*|reschedul*|recreat*|redeploy*|delet*") {
+            let is_compose_restart = self.topology.is_compose && self.has("restart*");
+            faults.push(if is_compose_restart { "terminated" } else { "deleted" });
+        }
+        faults
     }
 
+    /// Recognizes that all data, no data or all but the latest data survives `fault`.
     fn persistence(&self, fault: &str) -> Option<Usual> {
-        let (restarts, topology) = (self.redis_restarts(), self.topology);
-        let is_of_other_things = self.has(
+        let restart_target = self.restart_target();
+        let is_about_other_things = self.has(
             "connection*|config|configuration|setting*|backup*|log|logs|acl*|script*|address*\
              |identit*",
         );
-        let is_of_other_faults = self.has("failover|recover*|power|node|nodes|disk|zone");
-        if restarts == Some(false)
-            || is_of_other_things
-            || is_of_other_faults
-            || self.has("need*|requir*|necessary|but|changed|only")
-        {
+        let is_about_other_faults = self.has("failover|recover*|power|node|nodes|disk|zone");
+        let is_off_topic = restart_target == RestartTarget::Other
+            || is_about_other_things
+            || is_about_other_faults;
+        if is_off_topic || self.has("need*|requir*|necessary|but|changed|only") {
             return None;
         }
-        let after_writes = |writes: &str, check: &str| {
-            format!("And clients {writes} keys\nWhen Redis is {fault}\nThen {check}")
-        };
-        let scenario = format!("Redis is {fault}");
-        if let Some(time) = self.statement.words.time_after(LIMITS).filter(|_| self.has(LOSS)) {
-            // Otherwise the time may be that of something else.
-            self.has("ms of|s of|second of|seconds of|minute of|minutes of|worth of")
-                .then_some(())?;
+
+        if self.has(LOSS)
+            && let Some(time) = self.statement.words.time_after(LIMITS)
+        {
+            // Without such words, the time may measure something else.
+            if !self.has("ms of|s of|second of|seconds of|minute of|minutes of|worth of") {
+                return None;
+            }
+            let rule = format!("At most {time} of writes are lost when Redis is {fault}");
             let check = format!("at most {time} of acknowledged writes are lost");
-            return Some(usual(
-                format!("At most {time} of writes are lost when Redis is {fault}"),
-                scenario,
-                after_writes("keep writing", &check),
-            ));
+            return Some(Usual::after_writes(rule, "keep writing", fault, &check));
         }
-        let kept = if restarts.is_some() {
+
+        let redis_restarts = restart_target == RestartTarget::Redis;
+        if self.says_data_survives(redis_restarts)? {
+            self.no_loss(fault, redis_restarts)
+        } else {
+            self.total_loss(fault)
+        }
+    }
+
+    /// Whether the claim says that data survives or that it is lost; `None` if that is unclear.
+    fn says_data_survives(&self, redis_restarts: bool) -> Option<bool> {
+        let survival = if redis_restarts {
             "persist*|surviv*|durable|kept|preserved|retained"
         } else {
             "persistence|persistent*"
         };
-        let says = [
-            self.affirms(kept),
-            self.affirms(LOSS).filter(|_| restarts.is_some()).map(|is_lost| !is_lost),
-        ];
-        let is_unclear = self.has(kept) && says[0].is_none() || self.has(LOSS) && says[1].is_none();
-        if only(says.into_iter().flatten()).filter(|_| !is_unclear)? {
-            // A heading such as "Persistence" claims nothing.
-            let is_stated = restarts.is_some()
-                || self.has(
-                    "enabl*|persistent storage|persistent volume*|persistentvolume*|pvc|aof|rdb",
-                );
-            let rule = format!("Acknowledged writes survive when Redis is {fault}");
-            let steps = after_writes("have written", "no acknowledged writes are lost");
-            return (is_stated && !self.has("emptydir|ephemeral"))
-                .then(|| usual(rule, scenario, steps));
+
+        let survives = self.affirms(survival);
+        if self.has(survival) && survives.is_none() {
+            return None;
         }
+        let is_lost = if redis_restarts { self.affirms(LOSS) } else { None };
+        if self.has(LOSS) && is_lost.is_none() {
+            return None;
+        }
+
+        let answers = [survives, is_lost.map(|is_lost| !is_lost)];
+        unanimous(answers.into_iter().flatten())
+    }
+
+    fn no_loss(&self, fault: &str, redis_restarts: bool) -> Option<Usual> {
+        // A heading such as "Persistence" claims nothing.
+        let is_stated = redis_restarts
+            || self
+                .has("enabl*|persistent storage|persistent volume*|persistentvolume*|pvc|aof|rdb");
+        if !is_stated || self.has("emptydir|ephemeral") {
+            return None;
+        }
+
+        let rule = format!("Acknowledged writes survive when Redis is {fault}");
+        Some(Usual::after_writes(rule, "have written", fault, "no acknowledged writes are lost"))
+    }
+
+    fn total_loss(&self, fault: &str) -> Option<Usual> {
         // One kind of persistence may be off and the other on, and a replica keeps the data of its
         // master.
         let is_partial = self.has(
             "aof|rdb|append*|snapshot*|some|few|last|recent*|since|partial*\
              |minimal|can|risk|only|not all|guarantee*",
         );
-        let (rule, steps) = (
-            format!("All data is lost when Redis is {fault}"),
-            after_writes("have written", "all acknowledged writes are lost"),
-        );
-        (!is_partial && !topology.has_replicas && !topology.is_cluster)
-            .then(|| usual(rule, scenario, steps))
-    }
-
-    /// `snapshots every 60 seconds if 10000 keys changed`.
-    fn snapshots(&self) -> Option<Usual> {
-        self.affirms("snapshot*|rdb").filter(|is_on| *is_on)?;
-        let words = &self.statement.words;
-        let time = words.time_after("every|after")?.to_string();
-        let (number, unit) = time.split_once(' ').filter(|(_, unit)| *unit != "ms")?;
-        let seconds = number.parse::<u64>().ok()? * if unit.starts_with("minute") { 60 } else { 1 };
-        let keys = only(
-            words
-                .around("key|keys|changes|writes")
-                .iter()
-                .filter_map(|(before, _)| before.first()?.parse::<u32>().ok()),
-        )?;
-        let check =
-            format!("Then Redis takes a snapshot after {seconds} seconds if {keys} keys changed");
-        Some(usual(
-            format!(
-                "Redis is set to take a snapshot after {seconds} seconds if {keys} keys changed"
-            ),
-            "The save rules are read",
-            check,
-        ))
-    }
-
-    fn failover(&self) -> Option<Usual> {
-        let Topology { has_sentinels, is_cluster, .. } = self.topology;
-        self.affirms("failover|fail over|fails over|promot*|takes over|take over|new master")
-            .filter(|is_promised| *is_promised)?;
-        if !has_sentinels && !is_cluster
-            || self.has("manual*|by hand")
-            || self.heading.has("manual*")
-        {
+        if is_partial || self.topology.has_replicas || self.topology.is_cluster {
             return None;
         }
-        let stated = self
-            .statement
-            .words
-            .time_after(&format!("{LIMITS}|in"))
-            .filter(|_| !self.has("detect*|timeout"));
+
+        let rule = format!("All data is lost when Redis is {fault}");
+        Some(Usual::after_writes(rule, "have written", fault, "all acknowledged writes are lost"))
+    }
+
+    /// Recognizes a save rule, such as "snapshots every 60 seconds if 10000 keys changed".
+    fn snapshots(&self) -> Option<Usual> {
+        if self.affirms("snapshot*|rdb") != Some(true) {
+            return None;
+        }
+
+        let words = &self.statement.words;
+        let time = words.time_after("every|after")?.to_string();
+        let (number, unit) = time.split_once(' ')?;
+        if unit == "ms" {
+            return None;
+        }
+        let seconds_per_unit = if unit.starts_with("minute") { 60 } else { 1 };
+        let seconds = number.parse::<u64>().ok()? * seconds_per_unit;
+
+        let mentions = words.around("key|keys|changes|writes");
+        let counts =
+            mentions.iter().filter_map(|mention| mention.before.first()?.parse::<u32>().ok());
+        let keys = unanimous(counts)?;
+
         let rule = format!(
-            "A replica takes over{} when the master is stopped",
-            stated.as_ref().map(|time| format!(" within {time}")).unwrap_or_default()
+            "Redis is set to take a snapshot after {seconds} seconds if {keys} keys changed"
         );
-        let otherwise =
-            if has_sentinels { "the time that the Sentinel settings allow" } else { "2 minutes" };
-        let time = stated.map_or_else(|| otherwise.to_owned(), |time| time.to_string());
-        Some(usual(
-            rule,
+        let check =
+            format!("Then Redis takes a snapshot after {seconds} seconds if {keys} keys changed");
+        Some(Usual::new(rule, "The save rules are read", check))
+    }
+
+    /// Recognizes an automatic failover, with or without a time limit.
+    fn failover(&self) -> Option<Usual> {
+        let phrases = "failover|fail over|fails over|promot*|takes over|take over|new master";
+        let is_promised = self.affirms(phrases) == Some(true);
+        let can_fail_over = self.topology.has_sentinels || self.topology.is_cluster;
+        let is_manual = self.has("manual*|by hand") || self.heading.has("manual*");
+        if !is_promised || !can_fail_over || is_manual {
+            return None;
+        }
+
+        let stated_time = if self.has("detect*|timeout") {
+            None
+        } else {
+            self.statement.words.time_after(&format!("{LIMITS}|in"))
+        };
+        let within = stated_time.as_ref().map(|time| format!(" within {time}")).unwrap_or_default();
+        let time = match stated_time {
+            Some(time) => time.to_string(),
+            None if self.topology.has_sentinels => {
+                "the time that the Sentinel settings allow".to_owned()
+            }
+            None => "2 minutes".to_owned(),
+        };
+        Some(Usual::new(
+            format!("A replica takes over{within} when the master is stopped"),
             "The master is stopped",
             format!("When the master is stopped\nThen another Redis is master within {time}"),
         ))
     }
 
-    /// Each setting to which it gives exactly one value.
+    /// Returns a Rule for each setting to which the claim gives exactly one value.
     fn settings(&self) -> Vec<Usual> {
         let Statement { words, is_code, .. } = self.statement;
-        if words.has("config set|config get") {
-            return Vec::new();
-        }
-        let choice = |name: &str, values: &str| {
-            let following = words
-                .around(name)
-                .into_iter()
-                .filter_map(|(_, after)| after.into_iter().find(|word| !is(word, "is|to|set")));
-            only(following).filter(|value| is(value, values)).map(|value| format!("\"{value}\""))
-        };
-        let policy = only(POLICIES.iter().filter(|policy| words.has(&policy.replace('-', " "))))
-            .map(|policy| format!("\"{policy}\""));
-        let sizes =
-            words.around("maxmemory|max memory").into_iter().filter_map(|(before, after)| {
-                let after: Vec<&str> = after
-                    .into_iter()
-                    .skip_while(|word| is(word, "is|of|to|set|at|limit"))
-                    .collect();
-                let leading = || {
-                    size(before.get(1)?, before.first()?)
-                        .filter(|_| !*is_code && after.first() != Some(&"policy"))
-                };
-                after
-                    .first()
-                    .zip(after.get(1))
-                    .and_then(|(number, unit)| size(number, unit))
-                    .or_else(leading)
-            });
-        let all = [
-            ("maxmemory", only(sizes)),
-            ("maxmemory-policy", policy),
-            ("appendonly", choice("appendonly", "yes|no")),
-            ("appendfsync", choice("appendfsync", "always|everysec|no")),
-        ];
         // `appendonly no` denies nothing.
         let is_denied =
             !*is_code && words.count(NEGATIONS) > words.count("appendonly no|appendfsync no");
-        let rule = |(name, value): (&str, Option<String>)| {
-            let value = value?;
-            let check = format!("Then the setting \"{name}\" of each Redis is {value}");
-            Some(usual(
+        if is_denied || words.has("config set|config get") {
+            return Vec::new();
+        }
+
+        let mentions = words.around("maxmemory|max memory");
+        let sizes = mentions.iter().filter_map(|mention| stated_size(mention, *is_code));
+        let policies = POLICIES.iter().filter(|policy| words.has(&policy.replace('-', " ")));
+        let settings = [
+            ("maxmemory", unanimous(sizes)),
+            ("maxmemory-policy", unanimous(policies).map(|policy| format!("\"{policy}\""))),
+            ("appendonly", stated_choice(words, "appendonly", "yes|no")),
+            ("appendfsync", stated_choice(words, "appendfsync", "always|everysec|no")),
+        ];
+
+        let mut rules = Vec::new();
+        for (name, value) in settings {
+            let Some(value) = value else { continue };
+            rules.push(Usual::new(
                 format!("Redis runs with {name} {}", value.trim_matches('"')),
                 "The setting is read",
-                check,
-            ))
-        };
-        all.into_iter().filter(|_| !is_denied).filter_map(rule).collect()
+                format!("Then the setting \"{name}\" of each Redis is {value}"),
+            ));
+        }
+        rules
     }
 
+    /// Recognizes that Redis evicts keys, or that it never does.
     fn eviction(&self) -> Option<Usual> {
         if self.has("pod|pods|node|nodes|alert*|rate|metric*|total|ttl|expir*|invalidat*") {
             return None;
         }
+
         let policy = "the setting \"maxmemory-policy\" of each Redis is";
         if self.affirms("evict*")? {
             let steps = format!(
                 "Then the setting \"maxmemory\" of each Redis is not \"0\"\nAnd {policy} not \
                  \"noeviction\""
             );
-            return Some(usual(
+            return Some(Usual::new(
                 "Redis has a memory limit and a policy that evicts",
                 "The settings are read",
                 steps,
             ));
         }
+
         // "Sessions are never evicted" may rest on a policy that evicts only other keys.
         let is_general = self.has(
             "no eviction*|eviction is|never evicts|not evict|nothing is|no key is|no keys are",
         );
-        is_general.then(|| {
-            usual(
-                "Redis runs with maxmemory-policy noeviction",
-                "The setting is read",
-                format!("Then {policy} \"noeviction\""),
-            )
-        })
+        if !is_general {
+            return None;
+        }
+        Some(Usual::new(
+            "Redis runs with maxmemory-policy noeviction",
+            "The setting is read",
+            format!("Then {policy} \"noeviction\""),
+        ))
     }
 
+    /// Recognizes that Redis requires a password.
     fn login(&self) -> Option<Usual> {
-        let is_of_others = self.has(
+        let is_about_other_login = self.has(
             "jwt|oauth|token*|api|reset|hash*|dashboard|grafana|ui|sentinel*|exporter|admin*\
              |staff|customer*",
         );
+        if is_about_other_login {
+            return None;
+        }
+
+        let is_stated = self.affirms(ASKS_FOR_PASSWORD) == Some(true)
+            || (self.has(NEVER_WITHOUT_PASSWORD) && self.has(AUTHENTICATION));
+        if !is_stated && !self.implies_password() {
+            return None;
+        }
+        Some(Usual::new(
+            "Redis refuses clients without a password",
+            "A client sends no password",
+            "When \"PING\" is sent to each Redis without a password\nThen each answer is \
+             the error \"NOAUTH\"",
+        ))
+    }
+
+    /// Whether the claim requires a password without using one of the common phrases.
+    fn implies_password(&self) -> bool {
         // "The password must be long", or "must be stored in a Secret", does not say that Redis
         // asks for one.
-        let is_of_its_form = self.has(
+        let describes_password = self.has(
             "session*|variable*|secret*|tls|mtls|ssl|cert*|rotat*|chang*\
              |length|long|characters|strong|stored",
         );
-        let subject = "password*|requirepass|auth|authenticat*|unauthenticated";
+        if !self.has(AUTHENTICATION) || describes_password {
+            return false;
+        }
+
         let is_refused = self.has("without|unauthenticated")
             && self.affirms("refus*|reject*|denied|noauth").is_some()
             && !self.has("not|never");
         let is_required = self.has("requir*|protect*|enabled|enforc*|must|need*")
-            && self.affirms(subject) == Some(true);
-        let is_implied = self.has(subject)
-            && !is_of_its_form
-            && (is_refused || is_required && !self.has(NEGATIONS));
-        let is_stated = self.affirms(ASKS_FOR_PASSWORD) == Some(true)
-            || self.has(NEVER_WITHOUT_PASSWORD) && self.has(subject);
-        let steps = "When \"PING\" is sent to each Redis without a password\nThen each answer is \
-                     the error \"NOAUTH\"";
-        (!is_of_others && (is_stated || is_implied)).then(|| {
-            usual("Redis refuses clients without a password", "A client sends no password", steps)
-        })
+            && self.affirms(AUTHENTICATION) == Some(true)
+            && !self.has(NEGATIONS);
+        is_refused || is_required
     }
 
+    /// Recognizes that Redis cannot be reached from outside the cluster.
     fn exposure(&self) -> Option<Usual> {
-        let is_inside = self.affirms(
-            "internal only|only internal*|cluster internal|only within the cluster|only inside \
-             the cluster",
-        ) == Some(true)
-            || self.has("only")
-                && self.affirms("from within the cluster|from inside the cluster") == Some(true);
-        let is_closed = self.affirms("expos*|publish*|reachable|accessible") == Some(false)
-            && (self.has("outside|extern*|public*|internet|host")
-                || self.statement.words.all().last() == Some(&"exposed"));
-        ((is_inside || is_closed) && !self.has("metric*|exporter|password*|secret*|dashboard"))
-            .then(|| {
-                usual(
-                    "No object exposes Redis to the outside",
-                    "The manifests are searched",
-                    "Then no object exposes Redis outside the cluster",
-                )
-            })
-    }
-
-    /// The usual commands for a backup, with the names of these manifests.
-    fn backup(&self) -> Option<Usual> {
-        let is_of_backup =
-            self.heading.has("backup*|back up") || self.statement.lead.has("backup*|back up");
-        if !is_of_backup || self.topology.is_cluster || self.topology.is_compose {
+        if self.has("metric*|exporter|password*|secret*|dashboard") {
             return None;
         }
-        let block = |keyword: &str, commands: &str| {
-            format!("{keyword} the document's procedure is run\n  \"\"\"\n  {commands}\n  \"\"\"")
-        };
+
+        let internal_only = "internal only|only internal*|cluster internal|only within the \
+                             cluster|only inside the cluster";
+        let is_only_from_inside = self.has("only")
+            && self.affirms("from within the cluster|from inside the cluster") == Some(true);
+        let is_internal = self.affirms(internal_only) == Some(true) || is_only_from_inside;
+
+        let is_about_outside = self.has("outside|extern*|public*|internet|host")
+            || self.statement.words.all().last() == Some(&"exposed");
+        let is_closed =
+            is_about_outside && self.affirms("expos*|publish*|reachable|accessible") == Some(false);
+        if !is_internal && !is_closed {
+            return None;
+        }
+        Some(Usual::new(
+            "No object exposes Redis to the outside",
+            "The manifests are searched",
+            "Then no object exposes Redis outside the cluster",
+        ))
+    }
+
+    /// Recognizes the common backup commands, and rewrites them for the tested manifests.
+    fn backup(&self) -> Option<Usual> {
+        let is_about_backup =
+            self.heading.has("backup*|back up") || self.statement.lead.has("backup*|back up");
+        if !is_about_backup || self.topology.is_cluster || self.topology.is_compose {
+            return None;
+        }
+
         let cli = "kubectl exec -n $NAMESPACE $REDIS_POD -c $REDIS_CONTAINER -- $REDIS_CLI";
-        let copy = |file: &str| {
-            block(
-                "When",
-                &format!("kubectl cp $NAMESPACE/$REDIS_POD:{file} ./dump.rdb -c $REDIS_CONTAINER"),
-            )
-        };
         let saved = "And \"INFO persistence\" is sent to the master\nThen the field \
                      \"rdb_changes_since_last_save\" of the answer is 0 within 20 seconds";
-        let (how, steps) = if self.has("bgsave") {
-            (
-                "BGSAVE",
-                format!("{}\n{saved}\n{}", block("When", &format!("{cli} BGSAVE")), copy("$DUMP")),
-            )
+        let (method, steps) = if self.has("bgsave") {
+            let save = procedure_step(&format!("{cli} BGSAVE"));
+            ("BGSAVE", format!("{save}\n{saved}\n{}", copy_step("$DUMP")))
         } else if self.statement.text.contains("--rdb") {
-            (
-                "redis-cli --rdb",
-                format!(
-                    "{}\n{}",
-                    block("When", &format!("{cli} --rdb /tmp/dump.rdb")),
-                    copy("/tmp/dump.rdb")
-                ),
-            )
+            let save = procedure_step(&format!("{cli} --rdb /tmp/dump.rdb"));
+            ("redis-cli --rdb", format!("{save}\n{}", copy_step("/tmp/dump.rdb")))
         } else {
             return None;
         };
+
         let steps = format!(
             "And clients have written keys\n{steps}\nThen a new Redis that loads \"dump.rdb\" has \
              every acknowledged write"
         );
-        Some(usual(
-            format!("A finished snapshot by {how} holds every acknowledged write"),
+        Some(Usual::new(
+            format!("A finished snapshot by {method} holds every acknowledged write"),
             "A new Redis loads a copy of it",
             steps,
         ))
     }
 }
 
-/// A size as Redis takes it. Its `mb` is 1024 × 1024, and its `m` a million.
+/// The thing that restarts, according to a claim.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RestartTarget {
+    Nothing,
+    Redis,
+    /// For example, an application.
+    Other,
+}
+
+/// Whether the words around a word such as "restart" make it a restart of Redis.
+fn is_restart_of_redis(mention: &WordContext<'_>) -> bool {
+    const FILLERS: &str =
+        "a|an|the|its|is|are|gets|s|pod|pods|container|containers|process|instance|deleted|or";
+    const REDIS: &str = "redis|valkey|it|master";
+
+    // "a restart of the shop"
+    if let ["of", rest @ ..] = mention.after.as_slice()
+        && let Some(object) = rest.iter().find(|word| !is(word, FILLERS))
+    {
+        return is(object, REDIS);
+    }
+
+    let mut before = mention.before.iter().copied().filter(|word| !is(word, FILLERS));
+    match before.next() {
+        None => true,
+        Some("server") => before.next().is_some_and(|word| is(word, REDIS)),
+        Some(word) => {
+            is(word, REDIS)
+                || is(word, "across|on|upon|after|between|at|if|when|every|each|surviv*")
+        }
+    }
+}
+
+/// Returns the value that follows the setting `name`, in quotes, if it is one of `values`.
+fn stated_choice(words: &Words, name: &str, values: &str) -> Option<String> {
+    let mut stated_values = Vec::new();
+    for mention in words.around(name) {
+        stated_values.extend(mention.after.into_iter().find(|word| !is(word, "is|to|set")));
+    }
+    let value = unanimous(stated_values.into_iter())?;
+    is(value, values).then(|| format!("\"{value}\""))
+}
+
+/// Returns the size after a mention of maxmemory. In prose, the size may also come before it.
+fn stated_size(mention: &WordContext<'_>, is_code: bool) -> Option<String> {
+    let after: Vec<&str> = mention
+        .after
+        .iter()
+        .copied()
+        .skip_while(|word| is(word, "is|of|to|set|at|limit"))
+        .collect();
+    if let [number, unit, ..] = after.as_slice()
+        && let Some(following_size) = size(number, unit)
+    {
+        return Some(following_size);
+    }
+
+    if is_code || after.first() == Some(&"policy") {
+        return None;
+    }
+    let [unit, number, ..] = mention.before.as_slice() else { return None };
+    size(number, unit)
+}
+
+/// Returns a step that runs shell commands.
+fn procedure_step(commands: &str) -> String {
+    format!("When the document's procedure is run\n  \"\"\"\n  {commands}\n  \"\"\"")
+}
+
+/// Returns a step that copies `file` out of the Redis pod.
+fn copy_step(file: &str) -> String {
+    procedure_step(&format!(
+        "kubectl cp $NAMESPACE/$REDIS_POD:{file} ./dump.rdb -c $REDIS_CONTAINER"
+    ))
+}
+
+/// Writes a size in the notation of Redis, where `mb` is 1024 × 1024 and `m` is a million.
 fn size(number: &str, unit: &str) -> Option<String> {
     let number = u64::from(number.parse::<u32>().ok()?);
     Some(match unit {

@@ -1,26 +1,55 @@
-//! A text as lower-case words, and the questions that can be asked of them.
+//! Splits English text into lower-case words, and searches them for phrases and times.
 
 use std::fmt;
 
 pub(super) const NEGATIONS: &str =
     "no|not|never|without|non|nor|neither|cannot|nothing|none|zero|disabl*|off|false|❌|✗";
 
-/// Each word has a space on both sides. A number is apart from its unit.
+/// A text as lower-case words, each with a space on both sides. A number and its unit are two
+/// words.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Words(String);
 
-/// A time as a step takes it, such as `30 seconds`.
-#[derive(Debug)]
-pub(super) struct Time(String, &'static str);
+/// The words on both sides of a phrase, each side starting with the nearest word.
+pub(super) struct WordContext<'w> {
+    pub(super) before: Vec<&'w str>,
+    pub(super) after: Vec<&'w str>,
+}
 
-impl fmt::Display for Time {
+/// A time, displayed as steps write it, such as `30 seconds`.
+#[derive(Debug)]
+pub(super) struct StatedTime {
+    number: String,
+    /// `ms`, `seconds` or `minutes`.
+    unit: &'static str,
+}
+
+impl StatedTime {
+    fn parse(number: &str, unit: &str) -> Option<Self> {
+        const NUMBER_WORDS: [&str; 10] =
+            ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
+
+        let unit = match unit {
+            "ms" | "millisecond" | "milliseconds" => "ms",
+            "s" | "sec" | "secs" | "second" | "seconds" => "seconds",
+            "min" | "mins" | "minute" | "minutes" => "minutes",
+            _ => return None,
+        };
+        if let Some(index) = NUMBER_WORDS.iter().position(|word| *word == number) {
+            return Some(Self { number: (index + 1).to_string(), unit });
+        }
+
+        let starts_with_digit = number.starts_with(|letter: char| letter.is_ascii_digit());
+        let is_plausible = number.parse::<f64>().is_ok_and(|value| value > 0.0 && value < 1e5);
+        (starts_with_digit && is_plausible).then(|| Self { number: number.to_owned(), unit })
+    }
+}
+
+impl fmt::Display for StatedTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} {}",
-            self.0,
-            if self.0 == "1" && self.1 != "ms" { self.1.trim_end_matches('s') } else { self.1 }
-        )
+        let is_singular = self.number == "1" && self.unit != "ms";
+        let unit = if is_singular { self.unit.trim_end_matches('s') } else { self.unit };
+        write!(f, "{} {}", self.number, unit)
     }
 }
 
@@ -33,11 +62,11 @@ impl Words {
             .replace('<', " under ")
             .replace('❌', " ❌ ");
         let letters: Vec<char> = text.chars().collect();
-        let is_digit =
-            |at: Option<usize>| at.and_then(|at| letters.get(at)).is_some_and(char::is_ascii_digit);
-        let (mut words, mut is_number) = (String::from(" "), false);
-        for (at, &letter) in letters.iter().enumerate() {
-            let is_in_number = is_number && is_digit(at.checked_sub(1)) && is_digit(Some(at + 1));
+
+        let mut words = String::from(" ");
+        let mut is_number = false;
+        for (index, &letter) in letters.iter().enumerate() {
+            let is_in_number = is_number && is_between_digits(&letters, index);
             match letter {
                 ',' if is_in_number => {}
                 '.' if is_in_number => words.push('.'),
@@ -50,12 +79,12 @@ impl Words {
                     words.push(letter);
                 }
                 _ => {
-                    words.extend((!words.ends_with(' ')).then_some(' '));
+                    end_word(&mut words);
                     is_number = false;
                 }
             }
         }
-        words.extend((!words.ends_with(' ')).then_some(' '));
+        end_word(&mut words);
         Self(words)
     }
 
@@ -63,8 +92,8 @@ impl Words {
         self.0.split_whitespace().collect()
     }
 
-    /// Whether it has one of these phrases, which `|` separates. A `*` at the end stands for the
-    /// rest of a word.
+    /// Whether the text has one of these phrases, which `|` separates. A `*` at the end stands for
+    /// the rest of a word.
     pub(super) fn has(&self, phrases: &str) -> bool {
         self.count(phrases) > 0
     }
@@ -77,54 +106,58 @@ impl Words {
         phrases.split('|').any(|phrase| self.0.starts_with(&needle(phrase)))
     }
 
-    /// The words before and after each of these phrases. Those before begin with the nearest.
-    pub(super) fn around(&self, phrases: &str) -> Vec<(Vec<&str>, Vec<&str>)> {
-        let mut all = Vec::new();
+    /// Returns the surrounding words for each occurrence of these phrases.
+    pub(super) fn around(&self, phrases: &str) -> Vec<WordContext<'_>> {
+        let mut contexts = Vec::new();
         for phrase in phrases.split('|') {
-            for (at, _) in self.0.match_indices(&needle(phrase)) {
-                let after = self.0[at..].split_whitespace().skip(phrase.split(' ').count());
-                all.push((
-                    self.0[..at].split_whitespace().rev().take(NEAR).collect(),
-                    after.take(NEAR).collect(),
-                ));
+            for (start, _) in self.0.match_indices(&needle(phrase)) {
+                let before = self.0[..start].split_whitespace().rev();
+                let after = self.0[start..].split_whitespace().skip(phrase.split(' ').count());
+                contexts.push(WordContext {
+                    before: before.take(CONTEXT_WORDS).collect(),
+                    after: after.take(CONTEXT_WORDS).collect(),
+                });
             }
         }
-        all
+        contexts
     }
 
-    /// The first time that follows one of these phrases. Of a range it is the end.
-    pub(super) fn time_after(&self, phrases: &str) -> Option<Time> {
-        let time = |pair: &[&str]| {
-            let unit = match pair[1] {
-                "ms" | "millisecond" | "milliseconds" => "ms",
-                "s" | "sec" | "secs" | "second" | "seconds" => "seconds",
-                "min" | "mins" | "minute" | "minutes" => "minutes",
-                _ => return None,
-            };
-            let spelt =
-                ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
-            let spelt =
-                spelt.iter().position(|word| *word == pair[0]).map(|index| (index + 1).to_string());
-            let is_number = pair[0].starts_with(|letter: char| letter.is_ascii_digit())
-                && pair[0].parse::<f64>().is_ok_and(|n| n > 0.0 && n < 1e5);
-            Some(Time(spelt.or_else(|| is_number.then(|| pair[0].to_owned()))?, unit))
-        };
-        self.around(phrases).iter().find_map(|(_, after)| after.windows(2).take(3).find_map(time))
+    /// Returns the first time that follows one of these phrases. For a range, returns its end.
+    pub(super) fn time_after(&self, phrases: &str) -> Option<StatedTime> {
+        let contexts = self.around(phrases);
+        let mut pairs = contexts.iter().flat_map(|context| context.after.windows(2).take(3));
+        pairs.find_map(|pair| StatedTime::parse(pair[0], pair[1]))
     }
 }
 
-/// How many words `around` gives on each side.
-const NEAR: usize = 6;
+/// The maximum number of words on each side of a [`WordContext`].
+const CONTEXT_WORDS: usize = 6;
 
+fn is_between_digits(letters: &[char], index: usize) -> bool {
+    let follows_digit = letters[..index].last().is_some_and(char::is_ascii_digit);
+    follows_digit && letters.get(index + 1).is_some_and(char::is_ascii_digit)
+}
+
+fn end_word(words: &mut String) {
+    if !words.ends_with(' ') {
+        words.push(' ');
+    }
+}
+
+/// Returns the text to search for, with the spaces that mark the boundaries of words.
 fn needle(phrase: &str) -> String {
-    phrase.strip_suffix('*').map_or_else(|| format!(" {phrase} "), |stem| format!(" {stem}"))
+    match phrase.strip_suffix('*') {
+        Some(stem) => format!(" {stem}"),
+        None => format!(" {phrase} "),
+    }
 }
 
-/// Whether a word is one of these, which `|` separates.
-pub(super) fn is(word: &str, words: &str) -> bool {
-    words
-        .split('|')
-        .any(|one| one.strip_suffix('*').map_or(word == one, |stem| word.starts_with(stem)))
+/// Whether a word matches one of the patterns, which `|` separates.
+pub(super) fn is(word: &str, patterns: &str) -> bool {
+    patterns.split('|').any(|pattern| match pattern.strip_suffix('*') {
+        Some(stem) => word.starts_with(stem),
+        None => word == pattern,
+    })
 }
 
 #[cfg(test)]

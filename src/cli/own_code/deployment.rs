@@ -89,7 +89,7 @@ impl Deployment {
     /// # Errors
     /// No step has sent a request.
     pub async fn answer(&self) -> Result<Answer, Error> {
-        self.answers().await?.pop().ok_or_else(Error::out_of_turn)
+        self.answers().await?.pop().ok_or_else(Error::unexpected_reply)
     }
 
     /// All answers to the last request: one for each addressee and repetition, and at least one.
@@ -98,7 +98,7 @@ impl Deployment {
     /// No step has sent a request.
     pub async fn answers(&self) -> Result<Vec<Answer>, Error> {
         let Reply::Answers(answers) = self.ask(Ask::Answers).await? else {
-            return Err(Error::out_of_turn());
+            return Err(Error::unexpected_reply());
         };
         Ok(answers.into_iter().map(Answer).collect())
     }
@@ -113,7 +113,7 @@ impl Deployment {
     /// The manifests have no such Service, or it has several ports and none is named.
     pub async fn address(&self, service: &str) -> Result<SocketAddr, Error> {
         let Reply::Address(address) = self.ask(Ask::Service(service.to_owned())).await? else {
-            return Err(Error::out_of_turn());
+            return Err(Error::unexpected_reply());
         };
         Ok(address)
     }
@@ -155,7 +155,7 @@ impl Deployment {
     /// Redis does not run, or it is a Redis Cluster.
     pub async fn redis_url(&self) -> Result<String, Error> {
         let Reply::Url(url) = self.ask(Ask::Master).await? else {
-            return Err(Error::out_of_turn());
+            return Err(Error::unexpected_reply());
         };
         Ok(url.0)
     }
@@ -164,17 +164,20 @@ impl Deployment {
         self.pass_on(ask).await.map_err(Error)
     }
 
+    /// Sends a call to the running scenario, and waits for its reply.
     pub(super) async fn pass_on(&self, ask: Ask) -> Replied {
-        let (asker, reply) = oneshot::channel();
-        self.asks.send((ask, asker)).map_err(|_| ended())?;
+        let (reply_sender, reply) = oneshot::channel();
+        self.asks.send((ask, reply_sender)).map_err(|_| ended())?;
         reply.await.map_err(|_| ended())?
     }
 }
 
-/// Prints what the reply to some steps has to say.
+/// Prints the notes in the reply to a step call to standard error.
 pub(super) fn show_notes(reply: Reply) -> Result<(), Error> {
-    let Reply::Done(notes) = reply else { return Err(Error::out_of_turn()) };
-    notes.iter().for_each(|note| eprintln!("{}", inert(note)));
+    let Reply::Done(notes) = reply else { return Err(Error::unexpected_reply()) };
+    for note in &notes {
+        eprintln!("{}", inert(note));
+    }
     Ok(())
 }
 
@@ -182,7 +185,7 @@ pub(super) fn ended() -> Refusal {
     Refusal::no_verdict("the deployment has ended")
 }
 
-/// What came back for a request. `Debug` shows it without passwords.
+/// The response to a request that a step sent. `Debug` shows it without passwords.
 #[derive(Clone)]
 pub struct Answer(Answered);
 
@@ -232,7 +235,7 @@ impl Error {
         self.0.is_violation
     }
 
-    fn out_of_turn() -> Self {
+    fn unexpected_reply() -> Self {
         Self(Refusal::no_verdict(
             "the reply does not fit the call; this is a bug in redis-conformance",
         ))

@@ -30,7 +30,7 @@ impl Deployment {
         Self::builder(manifests).start().await
     }
 
-    /// The same with options.
+    /// Returns a builder, to start a deployment with options.
     pub fn builder(manifests: impl AsRef<Path>) -> DeploymentBuilder {
         DeploymentBuilder {
             manifests: manifests.as_ref().to_owned(),
@@ -97,14 +97,21 @@ impl DeploymentBuilder {
     /// As [`Deployment::start`].
     pub async fn start(self) -> Result<Deployment, Error> {
         let Self { manifests, program, mut arguments, first_step } = self;
-        let program = program.map_or_else(program::find, Ok).map_err(Error)?;
+        let program = match program {
+            Some(program) => program,
+            None => program::find().map_err(Error)?,
+        };
         arguments.extend(["--".into(), manifests.into()]);
-        let ((asks, questions), (starter, started)) = (unbounded_channel(), oneshot::channel());
+
+        let (asks, questions) = unbounded_channel();
+        let (reply_sender, first_reply) = oneshot::channel();
+        let first_question = (Ask::Steps(first_step), reply_sender);
         let served =
-            Served::start(&program, &arguments, (Ask::Steps(first_step), starter), questions)
-                .map_err(Error)?;
+            Served::start(&program, &arguments, first_question, questions).map_err(Error)?;
         let deployment = Deployment { asks, served: Some(served) };
-        show_notes(started.await.unwrap_or_else(|_| Err(ended())).map_err(Error)?)?;
+
+        let reply = first_reply.await.unwrap_or_else(|_| Err(ended()));
+        show_notes(reply.map_err(Error)?)?;
         Ok(deployment)
     }
 }

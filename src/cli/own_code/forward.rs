@@ -1,4 +1,4 @@
-//! Stands between a fixture and its run in a container. Each port that the run opens there gets one
+//! Connects a test's fixture to its run in a container. Each port of the run is forwarded to a port
 //! on this machine's loopback.
 //!
 //! The connections go through the streams of one `docker exec`. So Docker publishes no port, and
@@ -37,9 +37,9 @@ async fn converse(
     run: Attached,
     agent: Attached,
 ) -> anyhow::Result<()> {
-    let ports = Ports {
+    let ports = PortForwards {
         agent: Client::over(agent).await?,
-        here: HashMap::new(),
+        local_addresses: HashMap::new(),
         listeners: JoinSet::new(),
     };
     tokio::spawn(async move {
@@ -61,12 +61,17 @@ async fn pass_calls(
     input.shutdown().await
 }
 
-async fn pass_replies(output: impl AsyncRead + Unpin, mut ports: Ports) -> anyhow::Result<()> {
+async fn pass_replies(
+    output: impl AsyncRead + Unpin,
+    mut ports: PortForwards,
+) -> anyhow::Result<()> {
     let mut lines = BufReader::new(output).lines();
     loop {
         let line = tokio::select! {
             line = lines.next_line() => line?,
-            Some(error) = ports.listeners.join_next() => anyhow::bail!("a port on loopback takes no connections: {}", error?),
+            Some(error) = ports.listeners.join_next() => {
+                anyhow::bail!("a port on loopback takes no connections: {}", error?);
+            }
         };
         let Some(line) = line else { return Ok(()) };
         match line.parse() {
@@ -78,39 +83,44 @@ async fn pass_replies(output: impl AsyncRead + Unpin, mut ports: Ports) -> anyho
     }
 }
 
-struct Ports {
+struct PortForwards {
     agent: Client,
     /// The address on this machine for each port in the container.
-    here: HashMap<u16, SocketAddr>,
+    local_addresses: HashMap<u16, SocketAddr>,
     listeners: JoinSet<io::Error>,
 }
 
-impl Ports {
+impl PortForwards {
+    /// Replaces the container's address in a reply with the forwarded one.
     async fn translate(&mut self, reply: Reply) -> anyhow::Result<Reply> {
         Ok(match reply {
-            Reply::Address(there) => Reply::Address(self.forward(there.port()).await?),
+            Reply::Address(remote) => Reply::Address(self.forward(remote.port()).await?),
             Reply::Url(Hidden(url)) => {
-                let there = url.parse::<Endpoint>()?.port;
-                let here = self.forward(there).await?.port();
+                let remote_port = url.parse::<Endpoint>()?.port;
+                let local_port = self.forward(remote_port).await?.port();
                 // The login is percent-encoded, so it has no slash.
-                Reply::Url(Hidden(url.replace(&format!(":{there}/"), &format!(":{here}/"))))
+                Reply::Url(Hidden(
+                    url.replace(&format!(":{remote_port}/"), &format!(":{local_port}/")),
+                ))
             }
             Reply::Done(_) | Reply::Answers(_) => reply,
         })
     }
 
+    /// Returns the local address for a port of the container, and starts listening if it is new.
     async fn forward(&mut self, port: u16) -> io::Result<SocketAddr> {
-        if let Some(known) = self.here.get(&port) {
+        if let Some(known) = self.local_addresses.get(&port) {
             return Ok(*known);
         }
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         self.listeners.spawn(accept(listener, self.agent.clone(), port));
-        self.here.insert(port, address);
+        self.local_addresses.insert(port, address);
         Ok(address)
     }
 }
 
+/// Relays each connection to `port` in the container. Returns only if the listener fails.
 async fn accept(listener: TcpListener, agent: Client, port: u16) -> io::Error {
     loop {
         match listener.accept().await {

@@ -1,4 +1,4 @@
-//! What a team's own Rust code uses: one handle on a running deployment, steps in Rust, and a
+//! The library for a team's Rust code: a handle on a running deployment, steps in Rust, and a
 //! fixture for plain tests.
 
 mod deployment;

@@ -17,30 +17,34 @@ use std::{
     sync::OnceLock,
 };
 
-/// The one that `REDIS_CONFORMANCE` names, or else the example of the crate under test, or else the
-/// one in `PATH`.
+/// Returns the program that `REDIS_CONFORMANCE` names, or else the example of the crate under
+/// test, or else the program in `PATH`.
 pub(super) fn find() -> Result<OsString, Refusal> {
-    static OF_CRATE: OnceLock<Result<Option<PathBuf>, Refusal>> = OnceLock::new();
+    static CRATE_EXAMPLE: OnceLock<Result<Option<PathBuf>, Refusal>> = OnceLock::new();
     if let Some(named) = env::var_os("REDIS_CONFORMANCE") {
         return Ok(named);
     }
-    let example = OF_CRATE
+    let example = CRATE_EXAMPLE
         .get_or_init(|| example().map_err(|error| Refusal::no_verdict(format!("{error:#}"))))
         .clone()?;
     Ok(example.map_or_else(|| PROGRAM.into(), PathBuf::into_os_string))
 }
 
+/// Returns the crate's example program, building it if needed; `None` if the crate has none or the
+/// test does not run from Cargo's output folder.
 fn example() -> anyhow::Result<Option<PathBuf>> {
     let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| ".".into()));
     if !package.join(EXAMPLE).is_file() {
         return Ok(None);
     }
+
     let test = env::current_exe().context("the path of the test program is unknown")?;
-    let Some(output) = OutputFolder::of(&test) else { return Ok(None) };
+    let Some(output) = OutputFolder::containing(&test) else { return Ok(None) };
     let program = output.path.join("examples").join(PROGRAM);
     if is_this_build(&program) {
         return Ok(Some(program));
     }
+
     // With a filter or `--test`, Cargo has left out the examples.
     let failed = format!(
         "{EXAMPLE} cannot be built for this test; run `cargo test --no-run` with the same \
@@ -67,7 +71,7 @@ struct OutputFolder<'a> {
 }
 
 impl<'a> OutputFolder<'a> {
-    fn of(test: &'a Path) -> Option<Self> {
+    fn containing(test: &'a Path) -> Option<Self> {
         let path = test
             .ancestors()
             .find(|folder| folder.ends_with("deps") || folder.ends_with("build"))?
@@ -120,7 +124,7 @@ mod tests {
     #[case("/cache/TRIPLE/ci/deps/shop-1", "--profile ci --target-dir /cache --target TRIPLE")]
     fn the_example_is_built_beside_the_test(#[case] test: &str, #[case] expected: &str) {
         let test = PathBuf::from(test.replace("TRIPLE", build::TRIPLE));
-        let command = OutputFolder::of(&test).unwrap().build_command();
+        let command = OutputFolder::containing(&test).unwrap().build_command();
         let words: Vec<_> = command
             .get_args()
             .map(OsStr::to_string_lossy)

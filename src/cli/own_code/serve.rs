@@ -1,5 +1,7 @@
-//! The program's side of a fixture: one scenario, whose last step is a step in Rust that does what
-//! standard input asks.
+//! Serves a deployment to a test's fixture.
+//!
+//! The test starts this program and sends calls to its standard input. The program runs one
+//! scenario, whose last step answers those calls until the input ends.
 
 use super::steps::{Scenario, Steps};
 use crate::{
@@ -29,7 +31,7 @@ use tokio::sync::{
     mpsc::{UnboundedReceiver, unbounded_channel},
 };
 
-const SERVES: &str = "the test runs";
+const SERVING_STEP: &str = "the test runs";
 const UNREADABLE: &str =
     "a call of the test cannot be read; use one build for the library and the program";
 
@@ -51,12 +53,14 @@ pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Probl
     let Ok(Ask::Steps(first_step)) = first.parse::<Ask>() else {
         return Err(Problem::usage(UNREADABLE));
     };
-    let spare = tempfile::tempdir().context("no temporary folder can be created")?;
+
+    let temporary = tempfile::tempdir().context("no temporary folder can be created")?;
     if what.evidence == Path::new(EVIDENCE) {
-        what.evidence = spare.path().join("evidence");
+        what.evidence = temporary.path().join("evidence");
     }
     // A test could not say that it passed on a repaired copy.
     what.on_build_error = OnBuildError::Stop;
+
     let mut session = Session::open(
         &what,
         config,
@@ -64,7 +68,7 @@ pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Probl
         false,
         Keeping::default(),
     )?;
-    let served = case(&session, &first_step, what.place.is_local())
+    let served = fixture_case(&session, &first_step, what.place.is_local())
         .and_then(|case| serve(&session, case, lines));
     session.finish();
     session.close().and(served).map(|()| Exit::Conformant)
@@ -86,8 +90,12 @@ async fn ignore(mut events: UnboundedReceiver<Event>) {
     while events.recv().await.is_some_and(|event| !matches!(event, Event::RunFinished)) {}
 }
 
-/// A scenario may disturb a cluster that is its own.
-fn case(session: &Session, first_step: &str, has_own_cluster: bool) -> Result<Case, Problem> {
+/// Builds the fixture's scenario. It may disrupt the cluster only with `has_own_cluster`.
+fn fixture_case(
+    session: &Session,
+    first_step: &str,
+    has_own_cluster: bool,
+) -> Result<Case, Problem> {
     let subject = match &session.subjects.all[..] {
         [only] => Arc::clone(only),
         [] => return Err(Problem::usage(session.subjects.without_redis.join("; "))),
@@ -100,28 +108,29 @@ fn case(session: &Session, first_step: &str, has_own_cluster: bool) -> Result<Ca
             )));
         }
     };
+
     let place = Place::of_file("the first step");
     // The step may hold a password.
     session.redactor().learn_from_output(first_step.as_bytes());
     let mut written = parse_steps(first_step)
         .map_err(|_| Problem::usage(format!("the first step is no step; {STEP_FORM}")))?;
-    written.extend(parse_steps(&format!("Given {SERVES}")).map_err(Problem::usage)?);
+    written.extend(parse_steps(&format!("Given {SERVING_STEP}")).map_err(Problem::usage)?);
     let own = definitions::of(&subject.system.documents, Root::CURRENT).map_err(Problem::usage)?;
     let steps = expand(&written, &place.file, &own)
         .map_err(|error| Problem::usage(session.redactor().text(&error.to_string())))?;
+
     // Any other scenario would run again without an exporter that crashes.
-    let tags = [DEPLOYS]
-        .into_iter()
-        .chain(has_own_cluster.then_some(DISRUPTIVE))
-        .map(str::to_owned)
-        .collect();
+    let mut tags = vec![DEPLOYS];
+    if has_own_cluster {
+        tags.push(DISRUPTIVE);
+    }
+    let tags = tags.into_iter().map(str::to_owned).collect();
     let scenario = Arc::new(spec::Scenario { name: "fixture".into(), place, steps, tags });
-    let (feature, promise) = (String::new(), "Redis starts".to_owned());
     Ok(Case {
         subject,
-        feature,
+        feature: String::new(),
         guarantee: "test".into(),
-        promise,
+        promise: "Redis starts".to_owned(),
         scenario,
         redis: None,
         mutant: None,
@@ -129,31 +138,35 @@ fn case(session: &Session, first_step: &str, has_own_cluster: bool) -> Result<Ca
     })
 }
 
+/// Runs the scenario. If it ends without an interruption, sends the reason to the test.
 fn serve(session: &Session, case: Case, lines: UnboundedReceiver<String>) -> Result<(), Problem> {
-    let (lines, remarks) = (Mutex::new(lines), session.remarks_so_far());
-    let pass_on = async move |scenario: &mut Scenario| {
-        pass_on(scenario, &mut *lines.lock().await, &remarks).await
+    let lines = Mutex::new(lines);
+    let remarks = session.remarks_so_far();
+    let serving_step = async move |scenario: &mut Scenario| {
+        answer_calls(scenario, &mut *lines.lock().await, &remarks).await
     };
-    if !Steps::<()>::new().given(SERVES, pass_on).timeout(Duration::MAX).register() {
+    if !Steps::<()>::new().given(SERVING_STEP, serving_step).timeout(Duration::MAX).register() {
         return Err(Problem::usage(
             "a test program cannot serve a fixture; name the program redis-conformance",
         ));
     }
-    for result in
-        session.try_cases(Purpose::Verify, &[case]).iter().filter(|_| !session.interrupted())
-    {
+
+    for result in &session.try_cases(Purpose::Verify, &[case]) {
+        if session.interrupted() {
+            continue;
+        }
         let is_violation = matches!(result.outcome, Outcome::Failed { .. });
-        let refusal =
-            Refusal::explained(step_and_message(&result.outcome).1, &result.findings, is_violation);
+        let (_, message) = step_and_message(&result.outcome);
+        let refusal = Refusal::explained(message, &result.findings, is_violation);
         send(Err(refusal), session.verdict(Vec::new()).remarks.into_iter().collect())
             .context("standard output cannot be written to")?;
     }
     Ok(())
 }
 
-/// It does not return at the end of the input, which interrupts the run. So nothing waits for a
-/// recovery.
-async fn pass_on(
+/// Answers each call of the test. It does not return at the end of the input, which interrupts
+/// the run, so nothing waits for a recovery.
+async fn answer_calls(
     scenario: &Scenario,
     lines: &mut UnboundedReceiver<String>,
     remarks: &impl Fn() -> BTreeSet<String>,

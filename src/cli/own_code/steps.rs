@@ -56,13 +56,13 @@ use std::{
 /// [`Deployment`] fails, that failure decides the step, even if the function goes on.
 #[must_use = "nothing runs until `cargo_test` is called"]
 pub struct Steps<S = ()> {
-    all: Vec<RustStep>,
+    steps: Vec<RustStep>,
     timeout: Duration,
     state: PhantomData<fn() -> S>,
 }
 
-/// What the steps in Rust of one scenario share. They run on one thread with a Tokio runtime, so
-/// nothing here needs to be `Send`.
+/// The state that the Rust steps of a scenario share. They run on one thread with a Tokio runtime,
+/// so nothing here needs to be `Send`.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Scenario<S = ()> {
@@ -88,9 +88,9 @@ pub trait StepFn<S, P>: Sealed<S, P> {}
 impl<F: Sealed<S, P>, S, P> StepFn<S, P> for F {}
 
 impl<S: Default + 'static> Steps<S> {
-    /// No steps yet.
+    /// Creates an empty set of steps.
     pub fn new() -> Self {
-        Self { all: Vec::new(), timeout: Duration::from_mins(5), state: PhantomData }
+        Self { steps: Vec::new(), timeout: Duration::from_mins(5), state: PhantomData }
     }
 
     /// Adds a `Given` step with a [Cucumber
@@ -132,7 +132,7 @@ impl<S: Default + 'static> Steps<S> {
     }
 
     pub(super) fn register(self) -> bool {
-        register(self.all, self.timeout)
+        register(self.steps, self.timeout)
     }
 
     #[track_caller]
@@ -142,10 +142,10 @@ impl<S: Default + 'static> Steps<S> {
         expression: &str,
         function: F,
     ) -> Self {
-        self.all.push(RustStep::new(
+        self.steps.push(RustStep::new(
             keyword,
             expression,
-            Box::new(Typed::<F, S, P>(function, PhantomData)),
+            Box::new(TypedFunction::<F, S, P>(function, PhantomData)),
         ));
         self
     }
@@ -161,28 +161,31 @@ impl<S> fmt::Debug for Steps<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list()
             .entries(
-                self.all.iter().map(|step| format!("{} {}", step.keyword_name(), step.expression)),
+                self.steps
+                    .iter()
+                    .map(|step| format!("{} {}", step.keyword_name(), step.expression)),
             )
             .finish()
     }
 }
 
-struct Typed<F, S, P>(F, PhantomData<fn() -> (S, P)>);
+/// Adapts a [`StepFn`] to the untyped interface that the scenario runner calls.
+struct TypedFunction<F, S, P>(F, PhantomData<fn() -> (S, P)>);
 
-impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> Function for Typed<F, S, P> {
+impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> Function for TypedFunction<F, S, P> {
     fn parameters(&self) -> usize {
         F::PARAMETERS
     }
 
     fn invoke<'a>(
         &'a self,
-        kept: &'a mut Option<Box<dyn Any>>,
+        stored: &'a mut Option<Box<dyn Any>>,
         invocation: Invocation,
     ) -> LocalBoxFuture<'a, Step> {
         let Invocation { asks, arguments, doc_string, table } = invocation;
         let deployment = Deployment { asks, served: None };
         Box::pin(async move {
-            let kept = kept.get_or_insert_with(|| {
+            let stored = stored.get_or_insert_with(|| {
                 Box::new(Scenario {
                     deployment,
                     state: S::default(),
@@ -190,10 +193,11 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> Function for Typed<F, S,
                     table: Vec::new(),
                 })
             });
-            let scenario = kept
+            let scenario = stored
                 .downcast_mut::<Scenario<S>>()
                 .ok_or_else(|| Failure::broken("the steps have different states"))?;
-            (scenario.doc_string, scenario.table) = (doc_string, table);
+            scenario.doc_string = doc_string;
+            scenario.table = table;
             self.0.invoke(scenario, arguments).await
         })
     }
@@ -213,41 +217,50 @@ mod sealed {
     }
 
     pub trait Returned: 'static {
-        fn judged(self) -> Step;
+        fn into_step_result(self) -> Step;
     }
 }
 
 impl Returned for () {
-    fn judged(self) -> Step {
+    fn into_step_result(self) -> Step {
         Ok(())
     }
 }
 
 impl<E: Display + 'static> Returned for Result<(), E> {
-    fn judged(self) -> Step {
+    fn into_step_result(self) -> Step {
         self.map_err(|error| Failure::violated(format!("{error:#}")))
     }
 }
 
-fn parsed<T: FromStr<Err: Display>>(text: &str) -> Step<T> {
+fn parse_argument<T: FromStr<Err: Display>>(text: &str) -> Step<T> {
     let remedy = "correct the step, or the type in its function";
     text.parse().map_err(|error| {
         Failure::broken(format!("{text:?} is no {}: {error}; {remedy}", type_name::<T>()))
     })
 }
 
+/// Makes async functions with the given parameters usable as steps.
 macro_rules! step_fn {
     ($($kind:ident $value:ident),*) => {
-        impl<F, S: 'static, R: Returned, $($kind: FromStr<Err: Display> + 'static),*> Sealed<S, fn($($kind),*) -> R> for F
+        impl<F, S: 'static, R: Returned, $($kind: FromStr<Err: Display> + 'static),*>
+            Sealed<S, fn($($kind),*) -> R> for F
         where
             F: AsyncFn(&mut Scenario<S>, $($kind),*) -> R + Send + Sync + 'static,
         {
             const PARAMETERS: usize = <[&str]>::len(&[$(stringify!($value)),*]);
 
-            fn invoke<'a>(&'a self, scenario: &'a mut Scenario<S>, arguments: Vec<String>) -> LocalBoxFuture<'a, Step> {
+            fn invoke<'a>(
+                &'a self,
+                scenario: &'a mut Scenario<S>,
+                arguments: Vec<String>,
+            ) -> LocalBoxFuture<'a, Step> {
                 Box::pin(async move {
-                    let [$($value),*] = &arguments[..] else { return Err(Failure::broken("the function takes other parameters")) };
-                    self(scenario, $(parsed::<$kind>($value)?),*).await.judged()
+                    let [$($value),*] = &arguments[..] else {
+                        return Err(Failure::broken("the function takes other parameters"));
+                    };
+                    let returned = self(scenario, $(parse_argument::<$kind>($value)?),*).await;
+                    returned.into_step_result()
                 })
             }
         }

@@ -73,7 +73,8 @@ pub trait DeploymentWorld: World + WorldInventory + Debug {
     }
 }
 
-/// A step of cucumber-rs fails by a panic.
+/// Runs the World's own step if one matches, or else a built-in step. It panics on failure, as
+/// cucumber-rs expects.
 fn dispatch<W: DeploymentWorld>(
     world: &mut W,
     Context { step, .. }: Context,
@@ -95,30 +96,37 @@ async fn run_built_in<W: DeploymentWorld>(world: &W, own: &Collection<W>, step: 
              start one in an earlier step"
         );
     };
+
     let later =
         world.scenario().map(|scenario| later_steps(scenario, step, own)).unwrap_or_default();
-    if let Err(error) =
-        deployment.ask(Ask::StepBefore { step: parsed(step), later }).await.and_then(show_notes)
-    {
+    let request = Ask::StepBefore { step: to_parsed_step(step), later };
+    if let Err(error) = deployment.ask(request).await.and_then(show_notes) {
         panic!("{error}");
     }
 }
 
+/// Returns the steps after `step`. `None` stands for a step that is not built in, or is unknown.
 fn later_steps<W>(
     scenario: &Scenario,
     step: &Step,
     own: &Collection<W>,
 ) -> Vec<Option<ParsedStep>> {
-    let all =
-        scenario.steps.iter().map(|step| matches!(own.find(step), Ok(None)).then(|| parsed(step)));
-    match scenario.steps.iter().position(|other| other == step) {
-        Some(index) => all.skip(index + 1).collect(),
+    let mut later = Vec::new();
+    let remaining = if let Some(index) = scenario.steps.iter().position(|other| other == step) {
+        &scenario.steps[index + 1..]
+    } else {
         // The step is in a Background, whose rest is unknown.
-        None => [None].into_iter().chain(all).collect(),
+        later.push(None);
+        &scenario.steps[..]
+    };
+    for step in remaining {
+        let is_built_in = matches!(own.find(step), Ok(None));
+        later.push(is_built_in.then(|| to_parsed_step(step)));
     }
+    later
 }
 
-fn parsed(step: &Step) -> ParsedStep {
+fn to_parsed_step(step: &Step) -> ParsedStep {
     let keyword = match step.ty {
         StepType::Given => "Given",
         StepType::When => "When",

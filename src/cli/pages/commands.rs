@@ -10,8 +10,9 @@ fn the_page_of_commands_is_current() {
     let mut program = Arguments::command();
     program.build();
     let shared = shared_options(&program);
+
     let mut page = String::from("# Commands\n\n");
-    for command in listed(&program) {
+    for command in visible_subcommands(&program) {
         let _ =
             writeln!(page, "- [`{0}`](#{0}): {1}", command.get_name(), text(command.get_about()));
     }
@@ -19,9 +20,10 @@ fn the_page_of_commands_is_current() {
         "\n`redis-conformance COMMAND --help` shows the same as this page. See also: [exit \
          codes](exit-codes.md).\n",
     );
-    for command in listed(&program) {
+    for command in visible_subcommands(&program) {
         page.push_str(&section("##", command.clone(), &shared));
     }
+
     page.push_str("\n## Shared options\n\nThe global options work with every command.\n");
     let mut by_heading: BTreeMap<&str, Vec<&Arg>> = BTreeMap::new();
     for option in shared {
@@ -33,7 +35,7 @@ fn the_page_of_commands_is_current() {
     assert_current("commands", "src/cli/", &page);
 }
 
-fn listed(program: &Command) -> impl Iterator<Item = &Command> {
+fn visible_subcommands(program: &Command) -> impl Iterator<Item = &Command> {
     program.get_subcommands().filter(|command| !command.is_hide_set())
 }
 
@@ -50,8 +52,10 @@ fn is_among(option: &Arg, others: &[&Arg]) -> bool {
 /// The options that mean the same in several commands. A positional argument stays with its
 /// command.
 fn shared_options(program: &Command) -> Vec<&Arg> {
-    let all: Vec<&Arg> =
-        listed(program).flat_map(options).filter(|option| !option.is_positional()).collect();
+    let all: Vec<&Arg> = visible_subcommands(program)
+        .flat_map(options)
+        .filter(|option| !option.is_positional())
+        .collect();
     let mut shared = Vec::new();
     for (position, option) in all.iter().enumerate() {
         if is_among(option, &all[position + 1..]) && !is_among(option, &shared) {
@@ -61,11 +65,13 @@ fn shared_options(program: &Command) -> Vec<&Arg> {
     shared
 }
 
+/// Renders a command and its subcommands. `level` is the Markdown heading marker, such as `##`.
 fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
     let usage = command.render_usage().to_string().replace("Usage: ", "");
     let name = command.get_bin_name().unwrap_or_default().trim_start_matches("redis-conformance ");
     let mut section =
         format!("\n{level} {name}\n\n{}.\n\n```text\n{usage}\n```\n", text(command.get_about()));
+
     let not_global = options(&command).filter(|option| option.get_help_heading() != Some(GLOBAL));
     let (common, own): (Vec<&Arg>, Vec<&Arg>) =
         not_global.partition(|option| is_among(option, shared));
@@ -75,6 +81,7 @@ fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
     if !names.is_empty() {
         let _ = writeln!(section, "\n[Shared options](#shared-options): {}.", names.join(", "));
     }
+
     let notes = notes_and_examples(&command);
     let (notes, examples) = notes.split_once("Examples:\n").unwrap_or((&notes, ""));
     if !notes.is_empty() {
@@ -84,10 +91,10 @@ fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
         let lines: Vec<&str> = examples.lines().map(|line| line.trim_start_matches("  ")).collect();
         let _ = write!(section, "\n```sh\n{}\n```\n", lines.join("\n"));
     }
-    section.extend(
-        listed(&command)
-            .map(|command| self::section(&format!("{level}#"), command.clone(), shared)),
-    );
+
+    for subcommand in visible_subcommands(&command) {
+        section.push_str(&self::section(&format!("{level}#"), subcommand.clone(), shared));
+    }
     section
 }
 
@@ -106,7 +113,9 @@ fn row(option: &Arg) -> String {
     let paragraphs: Vec<&str> =
         help.split("\n\n").filter(|paragraph| !paragraph.starts_with("- ")).collect();
     let mut meaning = paragraphs.join(" ").trim_end_matches('.').to_owned();
+
     let name = option.to_string();
+    let takes_values = option.get_action().takes_values();
     let values: Vec<String> = option
         .get_possible_values()
         .iter()
@@ -114,20 +123,19 @@ fn row(option: &Arg) -> String {
         .collect();
     if name.contains("<EVENT>") {
         meaning.push_str(". See the [events](../manifests/events.md)");
-    } else if option.get_action().takes_values()
-        && !option.is_hide_possible_values_set()
-        && !values.is_empty()
-    {
+    } else if takes_values && !option.is_hide_possible_values_set() && !values.is_empty() {
         let _ = write!(meaning, ". Values: {}", values.join(", "));
     }
+
     let defaults: Vec<String> = option
         .get_default_values()
         .iter()
         .map(|value| format!("`{}`", value.to_string_lossy()))
         .collect();
-    if option.get_action().takes_values() && !defaults.is_empty() {
+    if takes_values && !defaults.is_empty() {
         let _ = write!(meaning, ". Default: {}", defaults.join(", "));
     }
+
     // A bar would end the cell.
     format!("| `{}` | {}. |\n", name.replace('|', "\\|"), meaning.replace('|', "\\|"))
 }

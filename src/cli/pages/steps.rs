@@ -40,13 +40,13 @@ const FREE_PARAMETERS: &str = "\
 
 #[test]
 fn the_pages_of_steps_are_current() {
-    let all = steps::built_in();
+    let built_in_steps = steps::built_in();
     let (general, special): (Vec<Listed>, Vec<Listed>) =
-        all.iter().cloned().partition(|step| step.is_general);
+        built_in_steps.iter().cloned().partition(|step| step.is_general);
     assert_current(
         "steps",
         SOURCE,
-        &format!("{GENERAL}{}{}", sections(&general), parameters(&all)),
+        &format!("{GENERAL}{}{}", sections(&general), parameters(&built_in_steps)),
     );
     assert_current(
         "more-steps",

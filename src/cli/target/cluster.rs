@@ -1,4 +1,5 @@
-//! Clusters: where a run gets one, and what it leaves.
+//! The provider for Kubernetes clusters. It connects to an existing cluster or creates one with
+//! kind or k3d, and cleans up after the run.
 
 use super::Place;
 use crate::{
@@ -34,10 +35,11 @@ pub(in crate::cli) struct Shared {
     needs_few_nodes: AtomicBool,
     programs: Programs,
     supplier: Arc<Supplier>,
-    state: OnceCell<State>,
+    state: OnceCell<ClusterResources>,
 }
 
-struct State {
+/// The resources that `prepare` acquires and `finish` releases.
+struct ClusterResources {
     source: Arc<dyn Source>,
     journal: Arc<Journal>,
     cluster: OnceCell<Arc<Cluster>>,
@@ -67,23 +69,26 @@ impl Shared {
             .ok_or_else(|| TargetError::broken("using the cluster", anyhow!("there is none")))
     }
 
+    /// Returns the existing cluster of `--context`, or else a kind or k3d cluster.
     fn source(&self, run: &str, folder: &Path) -> anyhow::Result<Arc<dyn Source>> {
         if let Some(context) = &self.place.context {
             let access = Access { kubeconfig: self.kubeconfig()?, context: context.clone() };
             let image = self.place.client_image.clone().unwrap_or_else(|| CLIENT_IMAGE.to_owned());
             return Ok(Arc::new(Existing::of(access, image, self.place.namespace.clone())));
         }
-        let own =
-            || format!("redis-conformance-{}", run.rsplit_once('-').map_or(run, |(_, last)| last));
-        let name = self.place.cluster_name.clone().unwrap_or_else(own);
-        let made = Made::named(maker(&self.place), name, self.keep, folder.to_path_buf())?
+
+        let run_suffix = run.rsplit_once('-').map_or(run, |(_, suffix)| suffix);
+        let name = match &self.place.cluster_name {
+            Some(name) => name.clone(),
+            None => format!("redis-conformance-{run_suffix}"),
+        };
+        let mut cluster = Made::named(maker(&self.place), name, self.keep, folder.to_path_buf())?
             .with_supplier(Arc::clone(&self.supplier));
         // A cluster that is kept may serve any later run.
-        Ok(Arc::new(if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep {
-            made.with_few_nodes()
-        } else {
-            made
-        }))
+        if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep {
+            cluster = cluster.with_few_nodes();
+        }
+        Ok(Arc::new(cluster))
     }
 
     fn kubeconfig(&self) -> anyhow::Result<PathBuf> {
@@ -102,21 +107,21 @@ impl Shared {
 #[async_trait]
 impl Provider for Shared {
     async fn prepare(&self, run: &str, folder: &Path) -> anyhow::Result<()> {
-        let state = State {
+        let state = ClusterResources {
             source: self.source(run, folder)?,
             journal: Arc::new(Journal::begin(run)?),
             cluster: OnceCell::new(),
         };
         let state = self.state.get_or_init(|| async { state }).await;
-        let (source, journal, programs) =
-            (Arc::clone(&state.source), Arc::clone(&state.journal), self.programs.clone());
-        // Kept before anything is made on it, so that whatever comes between is cleared.
-        state
-            .cluster
-            .get_or_try_init(|| source::reach(source, run, programs, journal))
-            .await?
-            .make_ready()
-            .await
+
+        let source = Arc::clone(&state.source);
+        let journal = Arc::clone(&state.journal);
+        let programs = self.programs.clone();
+        // Store the cluster before creating anything on it, so that `finish` cleans up even after
+        // a failure or an interruption.
+        let cluster =
+            state.cluster.get_or_try_init(|| source::reach(source, run, programs, journal)).await?;
+        cluster.make_ready().await
     }
 
     async fn start(&self, _name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError> {
@@ -163,14 +168,16 @@ impl Provider for Shared {
         true
     }
 
-    /// Its nodes may share few cores with all that runs on them: seen were 50 s from a pod that is
-    /// ready to a Service that leads there.
+    /// The nodes may share few cores with all their pods. A Service has been seen to take 50 s to
+    /// route to a ready pod.
     fn patience(&self) -> Duration {
         Duration::from_mins(3)
     }
 
     async fn finish(&self) -> anyhow::Result<()> {
-        let Some(State { source, journal, cluster }) = self.state.get() else { return Ok(()) };
+        let Some(ClusterResources { source, journal, cluster }) = self.state.get() else {
+            return Ok(());
+        };
         if let Some(cluster) = cluster.get() {
             if source.stays() {
                 cluster.clear().await?;

@@ -1,4 +1,4 @@
-//! This machine: a cluster of its own for each scenario.
+//! The provider for the target `local`, and the sources of images that the config file sets up.
 
 use super::super::{Problem, progress::send};
 use crate::{
@@ -21,24 +21,25 @@ use std::{
 };
 use tokio::sync::mpsc::UnboundedSender;
 
-/// How soon a silent node is NotReady, and how long pods bear it: settings of a cluster, not of
-/// manifests, so they are short here. A manifest's own tolerations hold.
+/// The time until a silent node is NotReady. It is a setting of the cluster and not of the
+/// manifests, so it can be short.
 const MONITOR_GRACE: Duration = Duration::from_secs(4);
+/// How long pods stay on a NotReady node, unless their manifest has its own toleration.
 const TOLERATION: Duration = Duration::from_secs(2);
 /// Enough for five Redis that must not share a node; a node costs nothing until a pod runs there.
 const NODES: usize = 5;
 
-/// Images from registries, and programs of the config file that stand for some. `events` hears how
-/// far each image is.
+/// Returns a source of images that pulls from registries, except where the config file names
+/// stand-in programs. It sends the progress of each image to `events`.
 ///
 /// # Errors
-/// When images cannot be kept.
+/// If the image cache cannot be used.
 pub(in crate::cli) fn with_registries(
     config: &Config,
     events: UnboundedSender<Event>,
 ) -> Result<Programs, Problem> {
-    let (registries, limit) =
-        (config.registries.registries(), config.registries.cache_limit.as_u64());
+    let registries = config.registries.registries();
+    let limit = config.registries.cache_limit.as_u64();
     let programs = image::cache().and_then(|cache| {
         Programs::new(config.built_ins, &config.images).with_registries(
             &cache,
@@ -71,7 +72,7 @@ fn listener(events: UnboundedSender<Event>) -> image::Listener {
     })
 }
 
-/// This machine: a cluster of its own for each scenario.
+/// Starts a separate simulated cluster on this machine for each scenario.
 pub(in crate::cli) struct Local {
     programs: Programs,
     started: AtomicUsize,
@@ -117,13 +118,13 @@ impl Provider for Local {
         }
         let servers = self.programs.redis_servers().unwrap_or_default();
         let versions: Vec<&str> = servers.iter().map(|(version, _)| *version).collect();
-        let (runs, whose) = if versions.len() == 1 {
+        let (runs, explanation) = if versions.len() == 1 {
             ("runs", "")
         } else {
             ("run", ", each where its version is nearest")
         };
         vec![format!(
-            "Redis {} of this machine {runs} in the place of official images{whose}",
+            "Redis {} of this machine {runs} in the place of official images{explanation}",
             versions.join(" and ")
         )]
     }

@@ -1,4 +1,4 @@
-//! Which provider a target's name stands for.
+//! The flag `--target` and its companions, and the provider that runs scenarios on each target.
 
 #[cfg(feature = "kube")]
 mod cluster;
@@ -22,11 +22,11 @@ pub(super) use local::with_registries;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The names of targets, and the feature of the package that brings each.
+/// The name of each target, and the Cargo feature that it needs, if any.
 const TARGETS: &[(&str, &str)] =
     &[("local", ""), ("docker", "docker"), ("kind", "kind"), ("k3d", "k3d"), ("cluster", "kind")];
 
-/// Pods run on Linux; other systems have it in Docker.
+/// Pods need Linux, so other operating systems run them in Docker.
 const DEFAULT: &str = if cfg!(target_os = "linux") { "local" } else { "docker" };
 
 /// Where to run.
@@ -36,7 +36,7 @@ pub(super) struct Place {
     ///
     /// `local` is this machine, `docker` a container, `kind` and `k3d` a cluster in Docker, and
     /// `cluster` an existing cluster.
-    #[arg(long, value_name = "TARGET", default_value = DEFAULT, value_parser = known, help_heading = headings::TARGET)]
+    #[arg(long, value_name = "TARGET", default_value = DEFAULT, value_parser = parse_target, help_heading = headings::TARGET)]
     pub(super) target: String,
 
     /// Context of the existing cluster in the kubeconfig file.
@@ -78,7 +78,8 @@ pub(super) struct Place {
     pub(super) real_time: bool,
 }
 
-fn known(name: &str) -> Result<String, String> {
+/// Accepts the name of a target that this build supports.
+fn parse_target(name: &str) -> Result<String, String> {
     let Some((_, feature)) = TARGETS.iter().find(|(target, _)| *target == name) else {
         let names: Vec<&str> = TARGETS.iter().map(|(target, _)| *target).collect();
         return Err(format!("there is no such target; choose one of {}", names.join(", ")));
@@ -100,8 +101,10 @@ pub(super) fn has_feature(name: &str) -> bool {
 
 /// The targets that have cargo tests: those of this build that need no further flag.
 pub(super) fn of_cargo_test() -> Vec<&'static str> {
-    let has_tests = |name: &&str| {
-        known(name).is_ok() && *name != "cluster" && (*name != "local" || cfg!(target_os = "linux"))
+    let has_tests = |name: &&str| match *name {
+        "cluster" => false,
+        "local" => cfg!(target_os = "linux"),
+        other => parse_target(other).is_ok(),
     };
     TARGETS.iter().map(|(name, _)| *name).filter(has_tests).collect()
 }
@@ -127,49 +130,50 @@ pub(super) fn check(place: &Place) -> anyhow::Result<()> {
 }
 
 impl Place {
-    /// The arguments that lead to the same place; none to this machine, which is where a run
-    /// happens if nobody says otherwise. A cluster that was made for the run is gone, and another
-    /// is made for the next.
+    /// Returns the arguments that select this target again. `local` needs none, as it is the
+    /// default. A cluster that was created for the run is gone, so the next run creates another.
     pub(super) fn chosen_by(&self) -> Vec<String> {
-        let real_time = self.real_time.then(|| "--real-time".to_owned());
-        if self.target == "local" {
-            return Vec::from_iter(real_time);
+        let mut arguments = Vec::new();
+        if self.target != "local" {
+            let kubeconfig = self.kubeconfig.as_ref().map(|path| path.display().to_string());
+            let flags = [
+                ("--target", Some(&self.target)),
+                ("--cluster-name", self.cluster_name.as_ref()),
+                ("--context", self.context.as_ref()),
+                ("--kubeconfig", kubeconfig.as_ref()),
+                ("--namespace", self.namespace.as_ref()),
+                ("--client-image", self.client_image.as_ref()),
+            ];
+            for (flag, value) in flags {
+                if let Some(value) = value {
+                    arguments.extend([flag.to_owned(), value.clone()]);
+                }
+            }
         }
-        let file = self.kubeconfig.as_ref().map(|path| path.display().to_string());
-        let named = [
-            ("--target", Some(&self.target)),
-            ("--cluster-name", self.cluster_name.as_ref()),
-            ("--context", self.context.as_ref()),
-            ("--kubeconfig", file.as_ref()),
-            ("--namespace", self.namespace.as_ref()),
-            ("--client-image", self.client_image.as_ref()),
-        ];
-        named
-            .into_iter()
-            .filter_map(|(name, value)| Some([name.to_owned(), value?.clone()]))
-            .flatten()
-            .chain(real_time)
-            .collect()
+        if self.real_time {
+            arguments.push("--real-time".to_owned());
+        }
+        arguments
     }
 
-    /// Whether the run is to happen in the node, apart from the rest of this machine; in Docker,
-    /// that is the container's.
+    /// Whether pods run in this program's own isolated node, on this machine or in a container,
+    /// and not on a Kubernetes cluster.
     pub(super) fn is_local(&self) -> bool {
         ["local", "docker"].contains(&self.target.as_str())
     }
 
-    /// Whether the command is to be run once more in a container, and this is not yet there.
+    /// Whether the command must be started again in a container. It is false inside the container.
     #[cfg(feature = "docker")]
     pub(super) fn is_in_docker(&self) -> bool {
         self.target == "docker" && crate::targets::docker::container().is_none()
     }
 }
 
-/// The provider that was chosen; `keep` leaves a cluster that is made for the run. It sends what
-/// becomes of images.
+/// Returns the provider of the chosen target, which sends the progress of images to `events`.
+/// With `keep`, a cluster that is created for the run is not deleted.
 ///
 /// # Errors
-/// It cannot be used at all here.
+/// If the target cannot be used on this machine.
 pub(super) fn provider(
     place: &Place,
     config: &Config,
@@ -185,6 +189,7 @@ pub(super) fn provider(
             local::supplier(config, events),
         )));
     }
+    // Without the feature `kube`, these parameters have no other use.
     let _only_clusters_are_kept = (place, keep);
     Ok(Arc::new(local::Local::new(config, events)?))
 }

@@ -1,4 +1,4 @@
-//! Prints on standard error what is known before a run.
+//! Prints predicted faults and obstacles to standard error before a run starts.
 
 use crate::{
     cli::output::print_error,
@@ -7,17 +7,17 @@ use crate::{
 };
 
 /// The most predictions that are printed for one subject.
-const MOST_PREDICTIONS: usize = 5;
+const MAX_PREDICTIONS: usize = 5;
 
 pub(super) async fn print_predictions(subject: &Subject) {
     let faults = forecast::predicted_faults(subject).await;
-    for fault in faults.iter().take(MOST_PREDICTIONS) {
+    for fault in faults.iter().take(MAX_PREDICTIONS) {
         print_error(&format!("predicted: {fault}"));
     }
-    if faults.len() > MOST_PREDICTIONS {
+    if faults.len() > MAX_PREDICTIONS {
         print_error(&format!(
             "predicted: {} more, which `check` shows",
-            faults.len() - MOST_PREDICTIONS
+            faults.len() - MAX_PREDICTIONS
         ));
     }
 }

@@ -1,4 +1,7 @@
-//! `verify`: holds promises against manifests and reports what became of each.
+//! `verify`: tests manifests against guarantees and reports the result of each.
+//!
+//! This file has the flags, their validation and the selection of cases. `run` has the stages of a
+//! real run.
 
 mod forecast;
 mod run;
@@ -170,10 +173,10 @@ pub(super) struct Verify {
 }
 
 fn size(text: &str) -> Result<ByteSize, &'static str> {
-    text.parse()
-        .ok()
-        .filter(|size| *size >= ByteSize::mib(1))
-        .ok_or("expected a size of at least 1MiB, such as 500MiB or 2GiB")
+    match text.parse::<ByteSize>() {
+        Ok(size) if size >= ByteSize::mib(1) => Ok(size),
+        _ => Err("expected a size of at least 1MiB, such as 500MiB or 2GiB"),
+    }
 }
 
 impl Verify {
@@ -214,7 +217,7 @@ impl Verify {
         }
     }
 
-    /// What is tested, with the manifests of `--from`.
+    /// Returns the selection to test, including the old manifests of `--from`.
     fn what(&self, config: &Config) -> What {
         let mut what = if self.is_cargo_test() {
             self.what.or_configured(config)
@@ -231,8 +234,8 @@ impl Verify {
         what
     }
 
-    /// The same with the applications of the config file. `gate` and `fix` decide on those
-    /// themselves.
+    /// Returns the selection with the applications of the config file. `gate` and `fix` choose
+    /// those themselves.
     fn what_runs(&self, config: &Config) -> What {
         let mut what = self.what(config);
         if what.applications.is_none() && !self.is_comparison() {
@@ -248,7 +251,7 @@ impl Verify {
         self.documents.read(config, &self.what(config).selection().names(config)?)
     }
 
-    /// Finds out, before anything starts, what would make the run useless.
+    /// Validates the flags and the config file before anything starts, and returns the selection.
     pub(super) fn check(&self, arguments: &Arguments) -> Result<What, Problem> {
         if matches!(self.request, Some(Request::Serve)) {
             serve::accept(&self.what)?;
@@ -256,46 +259,64 @@ impl Verify {
         let config = arguments.config()?;
         let what = self.what_runs(&config);
         what.selection().check_applications()?;
-        let names = what.selection().names(&config)?;
-        match &self.from {
-            Some(old) if !old.exists() && !what.selection().is_chart(&old.to_string_lossy()) => {
-                return Err(Problem::usage(format!("--from: {} does not exist", old.display())));
+
+        self.check_upgrade(&what, &config)?;
+        limits::check(&config)?;
+        self.documents(&config)?;
+        self.check_events(&config)?;
+        if !self.dry_run {
+            for report in &self.reports {
+                report.check()?;
             }
-            Some(_)
-                if names.len() > 1
-                    && !names
-                        .iter()
-                        .all(|name| compose::is_compose_file(name.as_ref(), Root::CURRENT)) =>
-            {
-                return Err(Problem::usage("--from needs exactly one path to upgrade to"));
-            }
-            None if Event::ALL.iter().any(|event| {
-                event.changes_manifests()
-                    && (self.events.contains(&Choice::One(*event)) || self.required.contains(event))
-            }) =>
-            {
+        }
+        Ok(what)
+    }
+
+    /// Checks `--from`, or that no event needs it.
+    fn check_upgrade(&self, what: &What, config: &Config) -> Result<(), Problem> {
+        let names = what.selection().names(config)?;
+        let Some(old) = &self.from else {
+            if Event::ALL.iter().any(|event| event.changes_manifests() && self.asks_for(*event)) {
                 return Err(Problem::usage(
                     "the event upgrade needs the manifests that run before it: add --from OLD",
                 ));
             }
-            _ => {}
+            return Ok(());
+        };
+
+        if !old.exists() && !what.selection().is_chart(&old.to_string_lossy()) {
+            return Err(Problem::usage(format!("--from: {} does not exist", old.display())));
         }
-        limits::check(&config)?;
-        self.documents(&config)?;
+        // Several Compose files are merged into one deployment.
+        let is_one_deployment = names.len() <= 1
+            || names.iter().all(|name| compose::is_compose_file(name.as_ref(), Root::CURRENT));
+        if !is_one_deployment {
+            return Err(Problem::usage("--from needs exactly one path to upgrade to"));
+        }
+        Ok(())
+    }
+
+    /// Checks that the events which `--require` and `--data-size` need will run.
+    fn check_events(&self, config: &Config) -> Result<(), Problem> {
         if let Some(event) = self.required.iter().find(|event| !self.allows(**event)) {
             return Err(Problem::usage(format!(
                 "--require {event} needs that event: add --event {event}"
             )));
         }
         if self.data_size.is_some()
-            && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, &config))
+            && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, config))
         {
             return Err(Problem::usage(
                 "--data-size needs an event that uses it: add --event restart-at-capacity or \
                  --event disk-full",
             ));
         }
-        self.reports.iter().filter(|_| !self.dry_run).try_for_each(ReportFile::check).map(|()| what)
+        Ok(())
+    }
+
+    /// Whether `--event` or `--require` names this event.
+    fn asks_for(&self, event: Event) -> bool {
+        self.events.contains(&Choice::One(event)) || self.required.contains(&event)
     }
 
     /// The files that reports go to.
@@ -309,7 +330,7 @@ impl Verify {
         self.with_planned_cases(arguments, async |cases| Ok(cases))
     }
 
-    /// Gives `then` the cases of this shard. It fails if no shard has any.
+    /// Calls `then` with the cases of this shard. Fails if no shard has any.
     fn with_planned_cases<T>(
         &self,
         arguments: &Arguments,
@@ -321,10 +342,10 @@ impl Verify {
                 print_error(&format!("note: {exemption}"));
             }
             if !subjects.without_redis.is_empty() || cases.is_empty() {
-                let reason =
-                    Some(subjects.without_redis.join("; ")).filter(|reason| !reason.is_empty());
-                let reason =
-                    reason.unwrap_or_else(|| "the arguments select no scenario".to_owned());
+                let mut reason = subjects.without_redis.join("; ");
+                if reason.is_empty() {
+                    reason.push_str("the arguments select no scenario");
+                }
                 return Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(reason) });
             }
             if let Some(shard) = self.shard
@@ -336,19 +357,19 @@ impl Verify {
         })
     }
 
-    /// Gives `then` the cases of all shards. The files of built-in systems exist until it returns.
+    /// Calls `then` with the cases of all shards. The files of built-in systems exist meanwhile.
     fn with_all_cases<T>(
         &self,
         config: &Config,
         then: impl AsyncFnOnce(Subjects, Vec<Case>) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
-        let spare = tempfile::tempdir().context("no temporary folder can be created")?;
+        let temporary = tempfile::tempdir().context("no temporary folder can be created")?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .context("the asynchronous runtime does not start")?;
         let subjects = runtime.block_on(Box::pin(
-            self.what_runs(config).selection().subjects(config, spare.path()),
+            self.what_runs(config).selection().subjects(config, temporary.path()),
         ))?;
         let cases = runtime.block_on(self.cases(&subjects, config));
         runtime.block_on(Box::pin(then(subjects, cases)))
@@ -356,84 +377,98 @@ impl Verify {
 
     /// Reads everything that a run would read, and reports the mistakes.
     pub(super) fn dry_run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
-        let report = async |cases: Vec<Case>| -> Result<Exit, Problem> {
-            let (mut documents, mut mistakes) = (self.documents(&arguments.config()?)?, Vec::new());
-            let mut subjects: Vec<_> = cases.iter().map(|case| &case.subject).collect();
-            subjects.sort_by(|one, other| one.system.name.cmp(&other.system.name));
-            subjects.dedup_by(|one, other| Arc::ptr_eq(one, other));
-            for subject in subjects {
-                let own: Vec<Case> = cases
-                    .iter()
-                    .filter(|case| Arc::ptr_eq(&case.subject, subject))
-                    .cloned()
-                    .collect();
-                let coverage = Coverage::of(
-                    &subject.system,
-                    documents.remove(&subject.system.name).unwrap_or_default(),
-                );
-                mistakes
-                    .extend(dry_run(subject, &own, &coverage).await.map_err(anyhow::Error::from)?);
-                subject.remarks().iter().for_each(|remark| print_error(&format!("note: {remark}")));
-                forecast::print_predictions(subject).await;
-                forecast::print_obstacles(subject, self.what.place.is_local()).await;
-            }
-            for report in &self.reports {
-                print_error(&format!(
-                    "note: a dry run has no verdict, so {} is not written",
-                    report.path.display()
-                ));
-            }
-            let count = |is_draft: bool| {
-                cases
-                    .iter()
-                    .filter(|case| {
-                        case.repetition == 1 && case.scenario.steps.is_empty() == is_draft
-                    })
-                    .count()
-            };
-            let found = if mistakes.is_empty() {
-                "no mistakes".to_owned()
-            } else {
-                plural(mistakes.len(), "mistake")
-            };
-            let drafts = if count(true) == 0 {
-                String::new()
-            } else {
-                format!(" and {}", plural(count(true), "draft"))
-            };
-            let shard = self.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
-            let summary = format!(
-                "dry run: {found} in {}{drafts}{shard}; nothing was tested\n",
-                plural(count(false), "scenario")
-            );
-            print(&inert(
-                &mistakes
-                    .iter()
-                    .flat_map(|mistake| [mistake.as_str(), "\n"])
-                    .chain([summary.as_str()])
-                    .collect::<String>(),
-            ))?;
-            Ok(if mistakes.is_empty() { Exit::Conformant } else { Exit::Usage })
-        };
-        let done = self.check(arguments).and_then(|_| self.with_planned_cases(arguments, report));
-        done.map_err(|problem| Problem { exit: Exit::Usage, ..problem })
+        let report = async |cases: Vec<Case>| self.report_dry_run(arguments, &cases).await;
+        let outcome =
+            self.check(arguments).and_then(|_| self.with_planned_cases(arguments, report));
+        outcome.map_err(|problem| Problem { exit: Exit::Usage, ..problem })
     }
 
+    async fn report_dry_run(&self, arguments: &Arguments, cases: &[Case]) -> Result<Exit, Problem> {
+        let mistakes = self.find_mistakes(arguments, cases).await?;
+        for report in &self.reports {
+            print_error(&format!(
+                "note: a dry run has no verdict, so {} is not written",
+                report.path.display()
+            ));
+        }
+
+        let mut text = String::new();
+        for mistake in &mistakes {
+            text.extend([mistake.as_str(), "\n"]);
+        }
+        text += &self.dry_run_summary(cases, mistakes.len());
+        print(&inert(&text))?;
+        Ok(if mistakes.is_empty() { Exit::Conformant } else { Exit::Usage })
+    }
+
+    /// Returns the mistakes in the features, and prints the notes and predictions of each subject.
+    async fn find_mistakes(
+        &self,
+        arguments: &Arguments,
+        cases: &[Case],
+    ) -> Result<Vec<String>, Problem> {
+        let mut documents = self.documents(&arguments.config()?)?;
+        let mut subjects: Vec<_> = cases.iter().map(|case| &case.subject).collect();
+        subjects.sort_by(|left, right| left.system.name.cmp(&right.system.name));
+        subjects.dedup_by(|left, right| Arc::ptr_eq(left, right));
+
+        let mut mistakes = Vec::new();
+        for subject in subjects {
+            let own_cases: Vec<Case> =
+                cases.iter().filter(|case| Arc::ptr_eq(&case.subject, subject)).cloned().collect();
+            let own_documents = documents.remove(&subject.system.name).unwrap_or_default();
+            let coverage = Coverage::of(&subject.system, own_documents);
+            let own_mistakes = dry_run(subject, &own_cases, &coverage).await;
+            mistakes.extend(own_mistakes.map_err(anyhow::Error::from)?);
+
+            for remark in subject.remarks() {
+                print_error(&format!("note: {remark}"));
+            }
+            forecast::print_predictions(subject).await;
+            forecast::print_obstacles(subject, self.what.place.is_local()).await;
+        }
+        Ok(mistakes)
+    }
+
+    fn dry_run_summary(&self, cases: &[Case], mistake_count: usize) -> String {
+        let distinct = cases.iter().filter(|case| case.repetition == 1);
+        let (drafts, scenarios): (Vec<&Case>, Vec<&Case>) =
+            distinct.partition(|case| case.scenario.steps.is_empty());
+
+        let mistakes = match mistake_count {
+            0 => "no mistakes".to_owned(),
+            count => plural(count, "mistake"),
+        };
+        let drafts = match drafts.len() {
+            0 => String::new(),
+            count => format!(" and {}", plural(count, "draft")),
+        };
+        let shard = self.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
+        format!(
+            "dry run: {mistakes} in {}{drafts}{shard}; nothing was tested\n",
+            plural(scenarios.len(), "scenario")
+        )
+    }
+
+    /// Returns the cases of all shards that the flags select and that apply to the manifests.
     async fn cases(&self, subjects: &Subjects, config: &Config) -> Vec<Case> {
         let selection = self.what.selection();
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
         let only = self.comparison().scenarios;
         let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
-            self.takes_scenario(guarantee, scenario, config)
-                && selection.takes(guarantee)
+            let is_selected =
+                self.takes_scenario(guarantee, scenario, config) && selection.takes(guarantee);
+            is_selected
                 && only.as_ref().is_none_or(|only| only.contains(&scenario.fingerprint()))
                 && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
         });
+
         let exemptions = self.exemptions(subjects, config);
         let mut possible = Vec::new();
         for case in Case::for_each_redis(cases).await {
+            let system = &case.subject.system.name;
             let is_exempt =
-                exemptions.iter().any(|one| one.covers(&case.subject.system.name, &case.guarantee));
+                exemptions.iter().any(|exemption| exemption.covers(system, &case.guarantee));
             // Two versions may choose other members of a set, and a comparison needs the same
             // results of both.
             let is_represented = !self.is_comparison() && case.is_represented().await;
@@ -441,14 +476,14 @@ impl Verify {
                 possible.push(case);
             }
         }
+
         // An event that was asked for gets an answer, even if it cannot happen.
         let is_named =
             |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
-        let (asked, others) = possible
-            .into_iter()
-            .partition::<Vec<_>, _>(|case| case.tagged_event().is_some_and(is_named));
-        let unchanged = &self.comparison().unchanged;
-        Case::without_redis([asked, Case::applicable(others).await].concat(), unchanged)
+        let (mut cases, others): (Vec<Case>, Vec<Case>) =
+            possible.into_iter().partition(|case| case.tagged_event().is_some_and(is_named));
+        cases.extend(Case::applicable(others).await);
+        Case::without_redis(cases, &self.comparison().unchanged)
     }
 
     /// The selected guarantees that do not run. In a comparison all run, so that a change cannot
@@ -478,26 +513,25 @@ impl Verify {
             || self.events.iter().any(|choice| matches!(choice, Choice::Default | Choice::All))
     }
 
-    /// Whether the event runs. One on request must be named somewhere.
+    /// Whether the event runs. An opt-in event runs only if a flag or a limit selects it.
     fn takes(&self, event: Event, config: &Config) -> bool {
-        let is_named = !self.events.is_empty()
-            || !self.what.selection().limited_by().is_empty()
-            || self.required.contains(&event)
-            || self.limits.requires(config, event);
+        let is_narrowed = !self.events.is_empty() || !self.what.selection().limited_by().is_empty();
+        let is_named =
+            is_narrowed || self.required.contains(&event) || self.limits.requires(config, event);
         self.allows(event) && (is_named || !event.is_on_request())
     }
 
     fn takes_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
-        let mut events = scenario.tags.iter().filter_map(|tag| tag.parse::<Event>().ok());
-        if is_generic(guarantee) && events.clone().next().is_none() {
-            // The feature of a use runs only when it is asked for.
-            let is_tagged = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
-            !self.what.selection().limited_by().is_empty()
-                || self.tags.as_ref().is_some_and(is_tagged)
-        } else if is_generic(guarantee) {
-            events.any(|event| self.takes(event, config))
-        } else {
-            self.takes_defaults() || events.any(|event| self.allows(event))
+        let events: Vec<Event> = scenario.tags.iter().filter_map(|tag| tag.parse().ok()).collect();
+        if !is_generic(guarantee) {
+            return self.takes_defaults() || events.iter().any(|event| self.allows(*event));
         }
+        if !events.is_empty() {
+            return events.iter().any(|event| self.takes(*event, config));
+        }
+
+        // The feature of a use runs only when it is asked for.
+        let is_tagged = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
+        !self.what.selection().limited_by().is_empty() || self.tags.as_ref().is_some_and(is_tagged)
     }
 }

@@ -32,7 +32,7 @@ use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
 
 impl Verify {
-    /// Runs within the node.
+    /// Runs the selected scenarios and reports the results. It is called inside the node.
     pub(in crate::cli) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let config = arguments.config()?;
         if matches!(self.request, Some(Request::Serve)) {
@@ -52,8 +52,9 @@ impl Verify {
         run.verdict.remarks.extend(verification.remark_on_workers(&selected.cases));
         run.unmeasured = verification.why_unmeasured(&run, &selected);
         // Added last: unlike other narrowed runs, the shards together answer for the whole.
-        run.limited_by
-            .extend(self.shard.iter().flat_map(|shard| ["--shard".to_owned(), shard.to_string()]));
+        if let Some(shard) = self.shard {
+            run.limited_by.extend(["--shard".to_owned(), shard.to_string()]);
+        }
 
         let reported = verification.report(&run).map(|()| verification.offer_evidence());
         verification.session.close().and(reported)?;
@@ -71,20 +72,22 @@ impl Verify {
         config
     }
 
-    /// Which cases each shard has; `None` if this run has all.
+    /// Divides the cases among the shards; `None` if this run has all cases.
     fn split(&self, config: &Config) -> Result<Option<Split>, Problem> {
         let Some(shard) = self.shard else { return Ok(None) };
         self.with_all_cases(config, async |subjects, cases| {
             let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
-            Ok(Split::of(shard, &cases)
-                .await
-                .or_else(|| has_operator.then(|| Split::all_in_the_first(shard))))
+            let split = Split::of(shard, &cases).await;
+            if split.is_none() && has_operator {
+                return Ok(Some(Split::all_in_the_first(shard)));
+            }
+            Ok(split)
         })
     }
 }
 
-/// What the flags and the config file ask for.
-struct Settings<'a> {
+/// The flags and the config file of a run, and the selection that follows from them.
+struct VerifySettings<'a> {
     flags: &'a Verify,
     arguments: &'a Arguments,
     config: Config,
@@ -93,7 +96,7 @@ struct Settings<'a> {
 }
 
 /// The cases of this run.
-struct Selected {
+struct SelectedCases {
     cases: Vec<Case>,
     of_other_shards: Vec<Case>,
     shard: Option<ShardScope>,
@@ -101,13 +104,13 @@ struct Selected {
     tests: Plan,
 }
 
-impl Selected {
+impl SelectedCases {
     fn skips(&self, event: Event) -> bool {
         self.tests.skipped_events.contains(&event)
     }
 }
 
-impl Settings<'_> {
+impl VerifySettings<'_> {
     fn open_session(&self) -> Result<Session, Problem> {
         Session::open_for(
             &self.what,
@@ -119,7 +122,7 @@ impl Settings<'_> {
         )
     }
 
-    /// Prints what the files already show. Gives the cases if the target is a cluster, which gets
+    /// Prints the predicted faults. Returns the cases if the target is a cluster, which gets
     /// only the nodes that they need.
     fn before_start(&self, session: &Session) -> Option<Vec<Case>> {
         if self.flags.request.is_none() {
@@ -141,20 +144,20 @@ impl Settings<'_> {
         }
     }
 
-    fn select_cases(&self, session: &Session) -> Selected {
+    fn select_cases(&self, session: &Session) -> SelectedCases {
         let mut cases = session.wait_for(self.flags.cases(&session.subjects, &self.config));
         let of_other_shards =
             self.split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
         let shard =
             self.split.as_ref().map(|split| session.wait_for(split.scope(&of_other_shards)));
         let tests = Plan::select(self.flags.tests(), &self.what.place, &mut cases);
-        Selected { cases, of_other_shards, shard, tests }
+        SelectedCases { cases, of_other_shards, shard, tests }
     }
 }
 
 /// A run whose manifests and features are read, and whose target is ready.
 struct Verification<'a> {
-    settings: Settings<'a>,
+    settings: VerifySettings<'a>,
     session: Session,
     coverage: Vec<Coverage>,
     origins: Vec<Origin>,
@@ -164,7 +167,7 @@ impl<'a> Verification<'a> {
     fn open(flags: &'a Verify, arguments: &'a Arguments, config: Config) -> Result<Self, Problem> {
         let config = flags.configured(config);
         let documents = flags.documents(&config)?;
-        let settings = Settings {
+        let settings = VerifySettings {
             flags,
             arguments,
             what: flags.what_runs(&config),
@@ -178,11 +181,11 @@ impl<'a> Verification<'a> {
         Ok(Self { settings, session, coverage, origins })
     }
 
-    /// Gives the results in the order of the cases. As each one comes, a cluster may shrink and a
+    /// Returns the results in the order of the cases. As each one comes, a cluster may shrink and a
     /// test program gets its outcome.
     fn run_cases(
         &self,
-        Selected { cases, shard, tests, .. }: &mut Selected,
+        SelectedCases { cases, shard, tests, .. }: &mut SelectedCases,
     ) -> Vec<ScenarioResult> {
         let session = &self.session;
         let mut demand = session.provider().can_remove_nodes().then(|| session.demand(cases));
@@ -199,10 +202,11 @@ impl<'a> Verification<'a> {
         })
     }
 
-    /// Lets `gate` see a regression before the other scenarios have ended. One that runs for each
-    /// Redis has only a part of its results.
+    /// Lets `gate` see a regression before the other scenarios have ended. A scenario that runs
+    /// once per Redis is not sent, because one case has only a part of its results.
     fn send_to_gate(&self, case: &Case, result: &ScenarioResult) {
-        let is_asked = matches!(&self.settings.flags.request, Some(Request::Compare(comparison)) if comparison.scenarios.is_some());
+        let Some(Request::Compare(comparison)) = &self.settings.flags.request else { return };
+        let is_asked = comparison.scenarios.is_some();
         if !is_asked || case.redis.is_some() || self.session.cancel.is_cancelled() {
             return;
         }
@@ -229,15 +233,15 @@ impl<'a> Verification<'a> {
         }
     }
 
-    /// The run that these results make, held to the limits. Only the `selected` events can be
-    /// required.
+    /// Builds the report's run from the results, and enforces the limits. Only the `selected`
+    /// events can be required.
     fn judge(
         &self,
         results: Vec<ScenarioResult>,
         shard: Option<&ShardScope>,
         selected: impl Fn(Event) -> bool,
     ) -> Run {
-        let Settings { flags, arguments, config, .. } = &self.settings;
+        let VerifySettings { flags, arguments, config, .. } = &self.settings;
         let verdict = self.verdict(results, shard);
         let mut run = self.session.run(
             &flags.what(config),
@@ -245,15 +249,18 @@ impl<'a> Verification<'a> {
             self.session.clock.elapsed(),
             verdict,
         );
+
         run.strict = flags.strict;
         run.required = flags.required.iter().copied().filter(|event| selected(*event)).collect();
         run.chosen_by.extend(flags.documents.arguments());
         run.limited_by.extend(flags.selection());
         flags.limits.enforce(&mut run, &self.session, config, selected);
-        for (flag, size) in [("--data-size", flags.data_size), ("--data-budget", flags.data_budget)]
-        {
-            run.chosen_by
-                .extend(size.iter().flat_map(|size| [flag.to_owned(), size.as_u64().to_string()]));
+
+        let sizes = [("--data-size", flags.data_size), ("--data-budget", flags.data_budget)];
+        for (flag, size) in sizes {
+            if let Some(size) = size {
+                run.chosen_by.extend([flag.to_owned(), size.as_u64().to_string()]);
+            }
         }
         run
     }
@@ -269,15 +276,18 @@ impl<'a> Verification<'a> {
         for subject in subjects {
             verdict.add_untested(&subject.system.name, subject.untested());
         }
-        self.coverage.iter().for_each(|coverage| verdict.cite(coverage));
+        for coverage in &self.coverage {
+            verdict.cite(coverage);
+        }
+
         // A comparison shows no times.
         if !self.settings.flags.is_comparison() {
-            verdict.remarks.extend(crowded(&verdict));
+            verdict.remarks.extend(concurrency_remark(&verdict));
         }
         verdict
     }
 
-    /// Adds what the rules find in a system beside its guarantees, and tries the advice of all
+    /// Adds the findings that no guarantee of a system covers, and tries the advice of all
     /// findings in memory.
     fn add_predictions_and_advice(&self, run: &mut Run, cases: &[Case]) {
         // `cargo test` has a test for each guarantee, and none for the rest.
@@ -286,9 +296,10 @@ impl<'a> Verification<'a> {
         }
         let session = &self.session;
         let mut readers = Vec::new();
-        for subject in
-            session.subjects.all.iter().filter(|subject| cases_of(subject, cases).next().is_some())
-        {
+        for subject in &session.subjects.all {
+            if cases_of(subject, cases).next().is_none() {
+                continue;
+            }
             if !cases_of(subject, cases).all(Case::is_generic) {
                 session.wait_for(add_other_findings(
                     &mut run.verdict,
@@ -302,28 +313,26 @@ impl<'a> Verification<'a> {
         rules::try_advice(&readers, &self.settings.config, run.verdict.findings_mut());
     }
 
-    /// Says once that the workers of the tested paths did not run.
+    /// Returns one remark that names the workers of the tested paths, if they did not run.
     fn remark_on_workers(&self, cases: &[Case]) -> Option<String> {
         if self.settings.what.applications.is_some() || self.settings.flags.request.is_some() {
             return None;
         }
+
         let mut names = BTreeSet::new();
-        for subject in self
-            .session
-            .subjects
-            .all
-            .iter()
-            .filter(|subject| cases_of(subject, cases).any(Case::is_generic))
-        {
-            if let Ok(set) = self.session.wait_for(subject.manifests()) {
+        for subject in &self.session.subjects.all {
+            if cases_of(subject, cases).any(Case::is_generic)
+                && let Ok(set) = self.session.wait_for(subject.manifests())
+            {
                 names.extend(likely_workers(&set));
             }
         }
         report::workers_not_run(&names).map(|remark| self.session.redactor().text(&remark))
     }
 
-    fn why_unmeasured(&self, run: &Run, selected: &Selected) -> Option<String> {
-        let Settings { flags, what, split, .. } = &self.settings;
+    /// Returns the reason if the user asked for a measurement that the run did not make.
+    fn why_unmeasured(&self, run: &Run, selected: &SelectedCases) -> Option<String> {
+        let VerifySettings { flags, what, split, .. } = &self.settings;
         let asked = Asked {
             limit: flags.limits.given().next().map(|(flag, _)| flag),
             upgrade: flags.from.is_some() && flags.takes_defaults(),
@@ -349,11 +358,10 @@ impl<'a> Verification<'a> {
         let extras =
             Extras { verbose: flags.verbose, coverage: &self.coverage, origins: &self.origins };
         let style = Style::of(&io::stdout(), self.settings.arguments.color);
-        let text = || {
-            Format::named(&flags.format)
-                .map(|format| format.render_with(run, extras, &style))
-                .unwrap_or_default()
-        };
+        let format = Format::named(&flags.format);
+        let text =
+            || format.map(|format| format.render_with(run, extras, &style)).unwrap_or_default();
+
         match &flags.request {
             None => print(&text())?,
             Some(Request::Tests(_) | Request::Serve) => send(&Message::Report(text()))?,
@@ -364,6 +372,7 @@ impl<'a> Verification<'a> {
                 })?;
             }
         }
+
         // `gate` and `fix` have a report of their own.
         if !flags.is_comparison()
             && let Some(whole) = WholeReport::of_verify(run, extras)
@@ -396,14 +405,14 @@ fn send(message: &Message) -> anyhow::Result<()> {
     message.send().context("standard output cannot be written to")
 }
 
-/// What must be known of measured outages where others took of the same machine.
-fn crowded(verdict: &Verdict) -> Option<String> {
-    let beside = verdict.beside_outages();
-    let remark = || {
-        format!(
-            "up to {beside} other scenarios ran at the same time, which makes RTOs longer; for \
-             exact figures, use --jobs 1"
-        )
-    };
-    (beside > 0).then(remark)
+/// Returns a warning if other scenarios shared the machine while outages were measured.
+fn concurrency_remark(verdict: &Verdict) -> Option<String> {
+    let others = verdict.beside_outages();
+    if others == 0 {
+        return None;
+    }
+    Some(format!(
+        "up to {others} other scenarios ran at the same time, which makes RTOs longer; for \
+         exact figures, use --jobs 1"
+    ))
 }
