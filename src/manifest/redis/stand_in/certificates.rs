@@ -1,5 +1,5 @@
-//! Finds the certificates and keys that servers read and no file holds, if generated ones can stand
-//! in for them.
+//! Finds the TLS certificates and keys that servers read from Secrets or ConfigMaps, and generates
+//! the missing ones where a generated certificate would work.
 
 use super::{references::Reference, values::words, x509};
 use crate::manifest::{
@@ -8,6 +8,7 @@ use crate::manifest::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The Redis settings that name a PEM file, with the expected content of that file.
 const SETTINGS: [(&str, PemPart); 5] = [
     ("tls-cert-file", PemPart::Certificate),
     ("tls-client-cert-file", PemPart::Certificate),
@@ -22,155 +23,157 @@ enum PemPart {
     Key,
 }
 
-/// An entry of a Secret or ConfigMap that a pod with TLS reads.
+/// An entry of a Secret or ConfigMap from which a pod with TLS reads a certificate or a key.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TlsFile {
+    /// The Secret or ConfigMap.
     pub(crate) holder: ObjectKey,
     pub(crate) entry: String,
     part: PemPart,
-    /// The setting for a server, even if Redis uses the file as a client. Empty if only its name
-    /// shows what it is.
+    /// The setting that names the file, without its `-client`. Empty if the file was recognized
+    /// only by its name.
     setting: String,
 }
 
 impl TlsFile {
-    /// Those that the settings of a server name, and those of its probes and sidecars.
+    /// Returns the files that a server's settings name, and those that its probes and sidecars use.
     pub(crate) fn all_of(set: &Index<'_>, server: &Server) -> BTreeSet<Self> {
-        let mut all = BTreeSet::new();
-        let Some(container) = container_with_tls(set, server) else { return all };
-        for (setting, part) in SETTINGS {
-            let Some((holder, entry)) =
-                server.config.value(setting).and_then(|path| container.source_of_file(path))
-            else {
-                continue;
-            };
-            // A setting that names the wrong file must still fail.
-            let part = part_by_ending(&entry).unwrap_or(part);
-            all.insert(Self { holder, entry, part, setting: setting.replace("-client", "") });
+        let Some(container) = container_with_tls(set, server) else { return BTreeSet::new() };
+
+        let mut files = BTreeSet::new();
+        for (setting, expected_part) in SETTINGS {
+            let Some(path) = server.config.value(setting) else { continue };
+            let Some((holder, entry)) = container.source_of_file(path) else { continue };
+            // The extension wins, so that a setting that names the wrong file still fails.
+            let part = part_by_extension(&entry).unwrap_or(expected_part);
+            files.insert(Self { holder, entry, part, setting: setting.replace("-client", "") });
         }
 
-        for Reference { to, entry, .. } in Reference::all_of(set, &container.workload) {
+        for Reference { to: holder, entry, .. } in Reference::all_of(set, &container.workload) {
             let Some(entry) = entry else { continue };
-            if !all.iter().any(|known| known.holder == to && known.entry == entry) {
-                all.extend(part_by_name(&entry).map(|part| Self {
-                    holder: to,
-                    entry,
-                    part,
-                    setting: String::new(),
-                }));
+            let is_listed = files.iter().any(|file| file.holder == holder && file.entry == entry);
+            if !is_listed && let Some(part) = part_by_name(&entry) {
+                files.insert(Self { holder, entry, part, setting: String::new() });
             }
         }
-        all
+        files
     }
 }
 
 impl ManifestSet {
-    /// An object that holds a stand-in for a certificate.
+    /// Returns the first object that holds a generated certificate or key.
     pub(crate) fn generated_certificate(&self) -> Option<ObjectKey> {
-        let mut made = self.objects.iter().filter(|object| object.places.is_empty());
-        made.find(|object| object.entries().values().any(|(text, _)| x509::is_generated(text)))
+        let mut stand_ins = self.objects.iter().filter(|object| object.places.is_empty());
+        stand_ins
+            .find(|object| object.entries().values().any(|(text, _)| x509::is_generated(text)))
             .map(Object::key)
     }
 }
 
-/// The generated entries of each object that no file holds.
+/// Generates certificates and keys for the objects that are in no file. Returns the PEM texts by
+/// object and entry.
 pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String, String>> {
     let index = Index::of(set);
     let roles = Roles::of_index(&index);
-    let refusing = roles.servers().filter(|server| !accepts_stand_in(&index, server));
-    let refused: BTreeSet<ObjectKey> = refusing
+
+    let refused_holders: BTreeSet<ObjectKey> = roles
+        .servers()
+        .filter(|server| !accepts_stand_in(&index, server))
         .flat_map(|server| TlsFile::all_of(&index, server))
         .map(|file| file.holder)
         .collect();
-    let files = roles.servers().flat_map(|server| TlsFile::all_of(&index, server));
-    let files =
-        files.filter(|file| index.get(&file.holder).is_none() && !refused.contains(&file.holder));
-    let parts: BTreeSet<_> = files.map(|file| (file.holder, file.entry, file.part)).collect();
+    let missing_parts: BTreeSet<_> = roles
+        .servers()
+        .flat_map(|server| TlsFile::all_of(&index, server))
+        .filter(|file| index.get(&file.holder).is_none() && !refused_holders.contains(&file.holder))
+        .map(|file| (file.holder, file.entry, file.part))
+        .collect();
 
-    let mut all = BTreeMap::<ObjectKey, BTreeMap<String, String>>::new();
-    for (holder, entry, part) in parts {
-        let text = all.entry(holder).or_default().entry(entry).or_default();
+    // One entry may hold both a certificate and its key.
+    let mut generated = BTreeMap::<ObjectKey, BTreeMap<String, String>>::new();
+    for (holder, entry, part) in missing_parts {
+        let text = generated.entry(holder).or_default().entry(entry).or_default();
         match part {
-            PemPart::Certificate => text.push_str(&x509::chain(&hosts(&roles))),
+            PemPart::Certificate => text.push_str(&x509::chain(&host_names(&roles))),
             PemPart::Key => text.push_str(x509::private_key()),
         }
     }
-    all
+    generated
 }
 
+/// Returns the server's container, or `None` if the server does not use TLS.
 fn container_with_tls<'s>(set: &Index<'s>, server: &Server) -> Option<Container<'s>> {
     server.tls.as_ref()?;
 
-    Workload::of(set.get(&server.id.workload)?)?
-        .containers()
-        .find(|container| container.pointer == server.id.pointer)
+    let workload = Workload::of(set.get(&server.id.workload)?)?;
+    workload.containers().find(|container| container.pointer == server.id.pointer)
 }
 
-/// A pod that trusts a real CA or allows only RSA would refuse it, and that would look like a fault
-/// of the manifests.
+/// Whether the server's pod works with a generated certificate. A pod that trusts a real CA or
+/// allows only RSA would refuse it, and that would look like a fault of the manifests.
 fn accepts_stand_in(set: &Index<'_>, server: &Server) -> bool {
     let Some(container) = container_with_tls(set, server) else { return false };
+    let config = &server.config;
+
     let has_real_file =
         TlsFile::all_of(set, server).iter().any(|file| set.get(&file.holder).is_some());
-    let needs_rsa = server
-        .config
+    let needs_rsa = config
         .value("tls-ciphers")
         .is_some_and(|ciphers| ciphers.contains("RSA") && !ciphers.contains("ECDSA"));
-    if has_real_file || needs_rsa || server.config.value("tls-ca-cert-dir").is_some() {
+    if has_real_file || needs_rsa {
         return false;
     }
 
-    let trusts_it = server
-        .config
-        .value("tls-ca-cert-file")
-        .is_none_or(|path| is_in_no_file(set, &container, path));
-    trusts_it
-        && !Script::all_commands(set, &container)
-            .iter()
-            .any(|command| needs_real_ca(set, &container, command))
+    let has_real_ca_file =
+        config.value("tls-ca-cert-file").is_some_and(|path| !needs_stand_in(set, &container, path));
+    if has_real_ca_file || config.value("tls-ca-cert-dir").is_some() {
+        return false;
+    }
+
+    let commands = Script::all_commands(set, &container);
+    !commands.iter().any(|command| needs_real_ca(set, &container, command))
 }
 
+/// Whether a command is a `redis-cli` that verifies the server against a CA other than ours.
 fn needs_real_ca(set: &Index<'_>, container: &Container<'_>, command: &Command) -> bool {
     let verifies = command.is_redis_cli()
         && command.has_argument("--tls")
         && !command.has_argument("--insecure");
-    let trusted = command.arguments().iter().skip_while(|word| *word != "--cacert").nth(1);
-    verifies && !trusted.is_some_and(|path| is_in_no_file(set, container, path))
+    let ca_file = command.arguments().iter().skip_while(|word| *word != "--cacert").nth(1);
+    verifies && !ca_file.is_some_and(|path| needs_stand_in(set, container, path))
 }
 
-fn is_in_no_file(set: &Index<'_>, container: &Container<'_>, path: &str) -> bool {
+/// Whether the file at this path is mounted from a Secret or ConfigMap that is not in the set.
+fn needs_stand_in(set: &Index<'_>, container: &Container<'_>, path: &str) -> bool {
     container.source_of_file(path).is_some_and(|(holder, _)| set.get(&holder).is_none())
 }
 
-fn part_by_ending(entry: &str) -> Option<PemPart> {
-    match entry.rsplit_once('.')?.1 {
+fn part_by_extension(entry: &str) -> Option<PemPart> {
+    let (_, extension) = entry.rsplit_once('.')?;
+    match extension {
         "crt" | "cert" => Some(PemPart::Certificate),
         "key" => Some(PemPart::Key),
         _ => None,
     }
 }
 
+/// Like [`part_by_extension`], but also guesses the content of a `.pem` file from its name.
 fn part_by_name(entry: &str) -> Option<PemPart> {
-    let Some(stem) = entry.strip_suffix(".pem") else { return part_by_ending(entry) };
-    Some(if words(stem).iter().any(|word| word.ends_with("key")) {
-        PemPart::Key
-    } else {
-        PemPart::Certificate
-    })
+    let Some(stem) = entry.strip_suffix(".pem") else { return part_by_extension(entry) };
+    let is_key = words(stem).iter().any(|word| word.ends_with("key"));
+    Some(if is_key { PemPart::Key } else { PemPart::Certificate })
 }
 
-/// The names of the Services of all servers, and of their pods.
-fn hosts(roles: &Roles) -> BTreeSet<String> {
-    let mut all = BTreeSet::new();
+/// Returns the DNS names of the Services of all servers, and wildcards for their pods.
+fn host_names(roles: &Roles) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
     for service in roles.servers().flat_map(|server| &server.services) {
         let ObjectKey { name, namespace, .. } = &service.key;
-        all.insert(name.clone());
+        names.insert(name.clone());
         for domain in ["", ".svc", ".svc.cluster.local"] {
-            all.extend([
-                format!("{name}.{namespace}{domain}"),
-                format!("*.{name}.{namespace}{domain}"),
-            ]);
+            names.insert(format!("{name}.{namespace}{domain}"));
+            names.insert(format!("*.{name}.{namespace}{domain}"));
         }
     }
-    all
+    names
 }

@@ -1,11 +1,11 @@
-//! Makes the Secrets and ConfigMaps that containers ask for and no file holds.
+//! Creates the Secrets and ConfigMaps that containers refer to and that are in no file.
 
 use super::{
     Draft, certificates,
     makers::Maker,
     nearly::is_nearly,
     references::Reference,
-    spots,
+    spots, typing_error_remark,
     values::{Address, Meaning, meaning, word},
     x509,
 };
@@ -14,195 +14,229 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is asked of an object.
+/// The content that containers expect of a missing Secret or ConfigMap.
 #[derive(Default)]
-struct Asked {
+struct RequestedObject {
+    /// The locations of the references to it.
     places: Vec<Place>,
-    /// Entry → what it means.
+    /// The kind of value that each entry must hold.
     entries: BTreeMap<String, Meaning>,
-    /// Entry → a generated certificate or key.
+    /// The generated certificates and keys, by entry.
     generated: BTreeMap<String, String>,
 }
 
-/// Makes each object that is asked for and in no file; one that is in a file and lacks an entry is
-/// the team's own.
-pub(super) fn complete(draft: &mut Draft<'_>) {
-    let references: Vec<Reference> = {
-        let index = Index::of(&draft.set);
-        draft.set.workloads().flat_map(|workload| Reference::all_of(&index, &workload)).collect()
-    };
-    let mut missing: BTreeMap<ObjectKey, Asked> = BTreeMap::new();
-    let mut doubted = BTreeSet::new();
-    for reference in references {
-        let Reference { to, entry, variable, place } = reference;
-        if let Some(source) = draft.get(&to) {
-            let slip = entry
-                .filter(|entry| !source.has_entry(entry))
-                .and_then(|entry| Some((nearly(draft, &to, &entry)?, entry)));
-            if let Some((meant, entry)) = slip
-                && doubted.insert((to.clone(), entry.clone()))
-            {
-                let at = spots([&place]);
-                draft.remark(format!(
-                    "{at} asks for {entry} of {} {}, which has none; it has {meant}: a typing \
-                     error?",
-                    to.kind, to.name
-                ));
-            }
-            continue;
-        }
-        // Each namespace of a cluster has this one.
-        if to.name == "kube-root-ca.crt" || to.name.is_empty() {
-            continue;
-        }
-        let asked = missing.entry(to).or_default();
-        asked.places.push(place);
-        if let Some(entry) = entry {
-            let meaning = meaning(&entry, &variable);
-            let known = asked.entries.entry(entry).or_insert(meaning);
-            if *known == Meaning::Word {
-                *known = meaning;
-            }
+impl RequestedObject {
+    /// Adds an entry that is read into this variable. If several variables read it, the first one
+    /// that shows its meaning decides.
+    fn add_entry(&mut self, entry: String, variable: &str) {
+        let new_meaning = meaning(&entry, variable);
+        let current = self.entries.entry(entry).or_insert(new_meaning);
+        if *current == Meaning::Word {
+            *current = new_meaning;
         }
     }
+
+    /// Adjusts the entries to those that the operator would write.
+    fn adjust_to_operator(&mut self, maker: &Maker) {
+        self.entries.retain(|entry, _| maker.may_make(entry));
+        for entry in &maker.entries {
+            self.entries.entry(entry.clone()).or_insert_with(|| meaning(entry, ""));
+        }
+    }
+
+    fn needs_address(&self) -> bool {
+        self.entries.values().any(|kind| !matches!(kind, Meaning::File | Meaning::Word))
+    }
+}
+
+/// Creates each Secret and ConfigMap that is referred to and is in no file. An object that is in a
+/// file is left alone, even if it lacks an entry.
+pub(super) fn complete(draft: &mut Draft<'_>) {
+    let references = all_references(&draft.set);
+    report_misspelled_entries(draft, &references);
+    let missing = missing_objects(draft, references);
     if missing.is_empty() {
         return;
     }
+
     let makers = Maker::all_of(&draft.set);
     let mut generated = certificates::generate(&draft.set);
-    let mut addresses: BTreeMap<String, Option<Address>> = BTreeMap::new();
-    for (key, mut asked) in missing {
-        let Some(place) = asked.places.first().cloned() else { continue };
-        asked.generated = generated.remove(&key).unwrap_or_default();
-        asked.entries.extend(asked.generated.keys().map(|entry| (entry.clone(), Meaning::File)));
+    let mut address_by_namespace: BTreeMap<String, Option<Address>> = BTreeMap::new();
+    for (key, mut requested) in missing {
+        let Some(place) = requested.places.first().cloned() else { continue };
+        requested.generated = generated.remove(&key).unwrap_or_default();
+        for entry in requested.generated.keys() {
+            requested.entries.insert(entry.clone(), Meaning::File);
+        }
+
         let maker = makers.get(&key);
         if let Some(maker) = maker {
-            asked.entries.retain(|entry, _| maker.may_make(entry));
-            for entry in &maker.entries {
-                asked.entries.entry(entry.clone()).or_insert_with(|| meaning(entry, ""));
-            }
-        } else if is_slip_for_made(draft, &key, &makers, &place)
-            || draft.is_typing_error(&key.kind, &key.namespace, &key.name, &place)
-        {
+            requested.adjust_to_operator(maker);
+        } else if let Some(meant) = makers.keys().find(|other| is_similar_key(other, &key)) {
+            draft.remark(typing_error_remark(&key.kind, &key.name, &meant.name, &place));
+            continue;
+        } else if draft.is_typing_error(&key.kind, &key.namespace, &key.name, &place) {
             continue;
         }
-        let needs_address =
-            asked.entries.values().any(|meaning| !matches!(meaning, Meaning::File | Meaning::Word));
-        let address = if needs_address {
-            addresses
+
+        let address = if requested.needs_address() {
+            address_by_namespace
                 .entry(key.namespace.clone())
                 .or_insert_with(|| Address::of(&draft.set, &key.namespace))
                 .as_ref()
         } else {
             None
         };
-        make(draft, &key, &asked, maker, address);
+        create_object(draft, &key, &requested, maker, address);
     }
 }
 
-/// Gives each invented entry the value that the `other` version has for it, so that an upgrade
-/// invents no change. Returns their objects.
-pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
-    let (other, mut taken) = (Index::of(other), BTreeSet::new());
-    for object in set.objects.iter_mut().filter(|object| {
-        object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")
-    }) {
-        let key = object.key();
-        let known = other.get(&key).map(Object::entries).unwrap_or_default();
-        for (entry, (own, _)) in object.entries() {
-            let is_invented =
-                |value: &str| value == word(&key, &entry) || x509::is_generated(value);
-            if let Some((value, _)) =
-                known.get(&entry).filter(|(value, _)| is_invented(&own) && !is_invented(value))
-            {
-                object.json["data"][&entry] =
-                    if key.kind == "Secret" { STANDARD.encode(value) } else { value.clone() }
-                        .into();
-                taken.insert(key.clone());
-            }
+fn all_references(set: &ManifestSet) -> Vec<Reference> {
+    let index = Index::of(set);
+    set.workloads().flat_map(|workload| Reference::all_of(&index, &workload)).collect()
+}
+
+/// Adds a remark for each entry that an existing object lacks, if it has one with a similar name.
+fn report_misspelled_entries(draft: &mut Draft<'_>, references: &[Reference]) {
+    let mut reported = BTreeSet::new();
+    for Reference { to, entry, place, .. } in references {
+        let Some(entry) = entry else { continue };
+        let Some(object) = draft.get(to) else { continue };
+        if object.has_entry(entry) {
+            continue;
+        }
+
+        let Some(meant) = similar_entry(object, entry) else { continue };
+        if reported.insert((to, entry)) {
+            let at = spots([place]);
+            draft.remark(format!(
+                "{at} asks for {entry} of {} {}, which has none; it has {meant}: a typing error?",
+                to.kind, to.name
+            ));
         }
     }
-    taken
 }
 
-/// The entry of an object that was most likely meant.
-fn nearly(draft: &Draft<'_>, of: &ObjectKey, entry: &str) -> Option<String> {
-    let object = draft.get(of)?;
-    let mut names = ["/data", "/stringData", "/binaryData"]
+/// Returns the object's first entry whose name differs from `entry` by a typing error.
+fn similar_entry(object: &Object, entry: &str) -> Option<String> {
+    ["/data", "/stringData", "/binaryData"]
         .into_iter()
-        .flat_map(|field| map(&object.json, field).keys());
-    names.find(|name| is_nearly(name, entry)).cloned()
+        .flat_map(|field| map(&object.json, field).keys())
+        .find(|name| is_nearly(name, entry))
+        .cloned()
 }
 
-/// Whether the name is a slip for one that an operator would make.
-fn is_slip_for_made(
-    draft: &mut Draft<'_>,
-    key: &ObjectKey,
-    makers: &BTreeMap<ObjectKey, Maker>,
-    place: &Place,
-) -> bool {
-    let same = |made: &&ObjectKey| {
-        made.kind == key.kind && made.namespace == key.namespace && is_nearly(&made.name, &key.name)
-    };
-    let Some(meant) = makers.keys().find(same) else { return false };
-    draft.remark(format!(
-        "{} asks for {} {}, which is in no file; {} is: a typing error?",
-        spots([place]),
-        key.kind,
-        key.name,
-        meant.name
-    ));
-    true
+/// Whether two keys differ only by a typing error in the name.
+fn is_similar_key(left: &ObjectKey, right: &ObjectKey) -> bool {
+    left.kind == right.kind
+        && left.namespace == right.namespace
+        && is_nearly(&left.name, &right.name)
 }
 
-fn make(
+/// Groups the references to objects that are not in the set by object.
+fn missing_objects(
+    draft: &Draft<'_>,
+    references: Vec<Reference>,
+) -> BTreeMap<ObjectKey, RequestedObject> {
+    let mut missing: BTreeMap<ObjectKey, RequestedObject> = BTreeMap::new();
+    for Reference { to, entry, variable, place } in references {
+        // Kubernetes creates this ConfigMap in every namespace.
+        let is_built_in = to.name == "kube-root-ca.crt";
+        if is_built_in || to.name.is_empty() || draft.get(&to).is_some() {
+            continue;
+        }
+
+        let requested = missing.entry(to).or_default();
+        requested.places.push(place);
+        if let Some(entry) = entry {
+            requested.add_entry(entry, &variable);
+        }
+    }
+    missing
+}
+
+/// Adds the stand-in for one Secret or ConfigMap, and a remark about it.
+fn create_object(
     draft: &mut Draft<'_>,
     key: &ObjectKey,
-    asked: &Asked,
+    requested: &RequestedObject,
     maker: Option<&Maker>,
     address: Option<&Address>,
 ) {
-    let mut random = false;
+    let mut has_random_value = false;
     let mut data = Map::new();
-    for (entry, meaning) in &asked.entries {
-        let value = match meaning {
-            Meaning::File => asked.generated.get(entry).cloned().unwrap_or_default(),
-            Meaning::Word => word(key, entry),
-            _ => address.map_or_else(
-                || word(key, entry),
-                |address| address.value(*meaning, &key.namespace),
-            ),
+    for (entry, kind) in &requested.entries {
+        let value = match (kind, address) {
+            (Meaning::File, _) => requested.generated.get(entry).cloned().unwrap_or_default(),
+            (Meaning::Word, _) | (_, None) => word(key, entry),
+            (_, Some(address)) => address.value(*kind, &key.namespace),
         };
-        random |= value == word(key, entry);
-        data.insert(
-            entry.clone(),
-            if key.kind == "Secret" { STANDARD.encode(value) } else { value }.into(),
-        );
+        has_random_value |= value == word(key, entry);
+        data.insert(entry.clone(), encode_entry(key, value));
     }
-    let values = match (random, data.is_empty()) {
-        _ if !asked.generated.is_empty() => " with a generated certificate",
-        (true, _) => " with random values",
-        (false, true) => ", empty",
-        (false, false) => "",
+
+    let values = if !requested.generated.is_empty() {
+        " with a generated certificate"
+    } else if has_random_value {
+        " with random values"
+    } else if data.is_empty() {
+        ", empty"
+    } else {
+        ""
     };
-    let at = spots(&asked.places);
-    let (words, place) = match maker.map(|maker| &draft.set.objects[maker.index]) {
-        Some(maker) => {
-            let by = format!("{} {} ({})", maker.kind(), maker.name(), spots([&maker.place]));
-            (
-                format!(
-                    "{key} is in no file ({at}), and nothing here carries out {by}: made for this \
-                     run{values}"
-                ),
-                maker.place.clone(),
-            )
+    let at = spots(&requested.places);
+    let place = if let Some(maker) = maker {
+        let resource = &draft.set.objects[maker.index];
+        let resource_place = resource.place.clone();
+        let by = format!("{} {} ({})", resource.kind(), resource.name(), spots([&resource_place]));
+        draft.remark(format!(
+            "{key} is in no file ({at}), and nothing here carries out {by}: made for this \
+             run{values}"
+        ));
+        resource_place
+    } else {
+        draft.remark(format!("{key} is in no file ({at}): made for this run{values}"));
+        requested.places.first().cloned().unwrap_or_default()
+    };
+
+    let object = json!({
+        "apiVersion": "v1",
+        "kind": key.kind,
+        "metadata": { "name": key.name, "namespace": key.namespace },
+        "data": Value::Object(data),
+    });
+    draft.make(object, place);
+}
+
+/// Returns a value as it is written under `data`: in Base64 for a Secret.
+fn encode_entry(key: &ObjectKey, value: String) -> Value {
+    Value::String(if key.kind == "Secret" { STANDARD.encode(value) } else { value })
+}
+
+/// Replaces each invented value of a stand-in with the real value from the `other` version, so that
+/// an upgrade does not seem to change it. Returns the objects in which a value was replaced.
+pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
+    let other = Index::of(other);
+    let stand_ins = set.objects.iter_mut().filter(|object| {
+        object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")
+    });
+
+    let mut changed = BTreeSet::new();
+    for object in stand_ins {
+        let key = object.key();
+        let other_entries = other.get(&key).map(Object::entries).unwrap_or_default();
+        for (entry, (own_value, _)) in object.entries() {
+            let Some((other_value, _)) = other_entries.get(&entry) else { continue };
+            if is_invented(&key, &entry, &own_value) && !is_invented(&key, &entry, other_value) {
+                object.json["data"][&entry] = encode_entry(&key, other_value.clone());
+                changed.insert(key.clone());
+            }
         }
-        None => (
-            format!("{key} is in no file ({at}): made for this run{values}"),
-            asked.places.first().cloned().unwrap_or_default(),
-        ),
-    };
-    draft.remark(words);
-    let metadata = json!({ "name": key.name, "namespace": key.namespace });
-    draft.make(json!({ "apiVersion": "v1", "kind": key.kind, "metadata": metadata, "data": Value::Object(data) }), place);
+    }
+    changed
+}
+
+/// Whether a value is the random word for this entry, or a generated certificate or key.
+fn is_invented(key: &ObjectKey, entry: &str, value: &str) -> bool {
+    value == word(key, entry) || x509::is_generated(value)
 }

@@ -1,8 +1,11 @@
-//! Takes out what only the cluster could know from which a file was exported.
+//! Removes the fields that tie an exported manifest to the cluster that it came from.
+//!
+//! The output of `kubectl get -o yaml` has values that the cluster assigned, such as the address of
+//! a Service or the volume of a claim. Another cluster cannot honor them.
 
 use super::{Draft, spots};
 use crate::manifest::{
-    Place,
+    Object, Place,
     object::{
         json::{has, text},
         pointer,
@@ -11,8 +14,8 @@ use crate::manifest::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Fields by kind, by which an object depends on that cluster.
-const FIELDS: &[(&str, &str)] = &[
+/// The fields that a cluster assigns, as a kind and a JSON pointer.
+const ASSIGNED_FIELDS: &[(&str, &str)] = &[
     ("Service", "/spec/clusterIP"),
     ("Service", "/spec/clusterIPs"),
     ("Service", "/spec/healthCheckNodePort"),
@@ -21,8 +24,8 @@ const FIELDS: &[(&str, &str)] = &[
     ("Pod", "/spec/nodeName"),
 ];
 
-/// Goes without a word: each `kubectl apply` reads over it.
-const NOISE: &[&str] = &[
+/// Fields that are removed without a remark, because `kubectl apply` ignores them.
+const IGNORED_FIELDS: &[&str] = &[
     "/metadata/deletionTimestamp",
     "/metadata/deletionGracePeriodSeconds",
     "/metadata/annotations/pv.kubernetes.io~1bind-completed",
@@ -30,86 +33,116 @@ const NOISE: &[&str] = &[
     "/metadata/annotations/volume.kubernetes.io~1selected-node",
 ];
 
-/// Takes out the fields of another cluster.
+struct RemovedField {
+    pointer: String,
+    place: Place,
+}
+
+/// Removes the fields of another cluster, and lists them in one remark.
 pub(super) fn clean(draft: &mut Draft<'_>) {
     let volumes: BTreeSet<String> =
         draft.names("PersistentVolume", "").map(ToOwned::to_owned).collect();
-    let mut taken: Vec<(String, Place)> = Vec::new();
-    let mut node_ports = BTreeSet::new();
+    // Only the local target has disks. Any other cluster may have other users.
+    let is_shared_cluster = !draft.surroundings.has_disks;
+
+    let mut removed = Vec::new();
+    let mut used_node_ports = BTreeSet::new();
     for object in &mut draft.set.objects {
-        let has_address = object.at("/spec/clusterIP").is_some_and(says_something);
-        let kind = object.kind().to_owned();
-        let mut pointers: Vec<String> = FIELDS
-            .iter()
-            .filter(|(of, _)| *of == kind)
-            .map(|(_, pointer)| (*pointer).to_owned())
-            .collect();
-        match kind.as_str() {
-            "PersistentVolumeClaim"
-                if !volumes.contains(text(&object.json, "/spec/volumeName")) =>
-            {
-                pointers.insert(0, "/spec/volumeName".to_owned());
-            }
-            "Service" => {
-                // A cluster with other users, or another Service of the set, may hold the port
-                // already.
-                let mut is_taken = |port: &Value| {
-                    let number = port["nodePort"].as_u64().filter(|number| *number > 0);
-                    number.is_some_and(|number| {
-                        !node_ports.insert(number) || has_address || !draft.surroundings.has_disks
-                    })
-                };
-                let ports = object.items_at("/spec/ports").filter(|(_, port)| is_taken(port));
-                pointers.extend(ports.map(|(at, _)| format!("{at}/nodePort")));
-            }
-            _ => {}
+        let mut fields = assigned_fields(object, &volumes);
+        if object.kind() == "Service" {
+            fields.extend(doubtful_node_ports(object, is_shared_cluster, &mut used_node_ports));
         }
-        for at in pointers
-            .into_iter()
-            .filter(|at| object.at(at).is_some_and(says_something))
-            .collect::<Vec<_>>()
-        {
-            taken.push((at.clone(), object.place_of(&at)));
-            pointer::remove(&mut object.json, &at);
-            // Without its volume, `""` would only say that none may be made.
-            if at == "/spec/volumeName" && object.str_at("/spec/storageClassName") == Some("") {
-                pointer::remove(&mut object.json, "/spec/storageClassName");
-            }
+
+        for field in fields {
+            let place = object.place_of(&field);
+            remove_field(object, &field);
+            removed.push(RemovedField { pointer: field, place });
         }
-        for at in NOISE {
-            if has(&object.json, at) {
-                pointer::remove(&mut object.json, at);
+        for field in IGNORED_FIELDS {
+            if has(&object.json, field) {
+                pointer::remove(&mut object.json, field);
             }
         }
     }
-    if taken.is_empty() {
-        return;
+
+    if !removed.is_empty() {
+        draft.remark(describe_removed(&removed));
     }
-    let name = |at: &str| {
-        at.rsplit('/')
-            .next()
-            .map(|name| name.replace("clusterIPs", "clusterIP"))
-            .unwrap_or_default()
-    };
-    let mut names: Vec<String> = taken.iter().map(|(at, _)| name(at)).collect();
-    let mut seen = BTreeSet::new();
-    names.retain(|name| seen.insert(name.clone()));
-    let words = format!(
-        "{}: fields of another cluster, left out ({})",
-        names.join(", "),
-        spots(taken.iter().map(|(_, place)| place))
-    );
-    draft.remark(words);
 }
 
-/// Whether a field holds more than nothing; a Service without an address (`None`) has none on
-/// purpose.
-fn says_something(value: &Value) -> bool {
+/// Returns the pointers to the object's fields that hold a value from another cluster. `volumes`
+/// are the names of the PersistentVolumes in the set.
+fn assigned_fields(object: &Object, volumes: &BTreeSet<String>) -> Vec<String> {
+    let mut fields = Vec::new();
+    if object.kind() == "PersistentVolumeClaim"
+        && !volumes.contains(text(&object.json, "/spec/volumeName"))
+    {
+        fields.push("/spec/volumeName".to_owned());
+    }
+    for (kind, field) in ASSIGNED_FIELDS {
+        if *kind == object.kind() {
+            fields.push((*field).to_owned());
+        }
+    }
+
+    fields.retain(|field| object.at(field).is_some_and(has_value));
+    fields
+}
+
+/// Returns the pointers to the node ports of a Service that may be taken already: by another user
+/// of the cluster, or by an earlier Service of the set. An exported Service loses all node ports.
+fn doubtful_node_ports(
+    service: &Object,
+    is_shared_cluster: bool,
+    used_ports: &mut BTreeSet<u64>,
+) -> Vec<String> {
+    let is_exported = service.at("/spec/clusterIP").is_some_and(has_value);
+
+    let mut fields = Vec::new();
+    for (at, port) in service.items_at("/spec/ports") {
+        let Some(number @ 1..) = port["nodePort"].as_u64() else { continue };
+        let is_duplicate = !used_ports.insert(number);
+        if is_duplicate || is_exported || is_shared_cluster {
+            fields.push(format!("{at}/nodePort"));
+        }
+    }
+    fields
+}
+
+fn remove_field(object: &mut Object, field: &str) {
+    pointer::remove(&mut object.json, field);
+
+    // Without the volume, an empty class would only forbid provisioning a new one.
+    if field == "/spec/volumeName" && object.str_at("/spec/storageClassName") == Some("") {
+        pointer::remove(&mut object.json, "/spec/storageClassName");
+    }
+}
+
+fn describe_removed(removed: &[RemovedField]) -> String {
+    let mut names: Vec<String> = Vec::new();
+    for field in removed {
+        let last_segment = field.pointer.rsplit('/').next().unwrap_or_default();
+        let name = last_segment.replace("clusterIPs", "clusterIP");
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+
+    format!(
+        "{}: fields of another cluster, left out ({})",
+        names.join(", "),
+        spots(removed.iter().map(|field| &field.place))
+    )
+}
+
+/// Whether a field is not empty. `None` counts as empty, because a headless Service has no address
+/// on purpose.
+fn has_value(value: &Value) -> bool {
     match value {
         Value::Null => false,
         Value::String(text) => !text.is_empty() && text != "None",
-        Value::Array(items) => items.iter().any(says_something),
-        Value::Object(fields) => fields.values().any(says_something),
+        Value::Array(items) => items.iter().any(has_value),
+        Value::Object(fields) => fields.values().any(has_value),
         Value::Bool(_) | Value::Number(_) => true,
     }
 }

@@ -1,101 +1,125 @@
-//! Containers that can write to the volumes of kind and not to a cloud's disk, which belongs to
-//! root.
+//! Warns about a Redis that runs as a non-root user without `fsGroup`.
+//!
+//! It can write to the volumes of kind, which are world-writable, but not to a cloud disk, which is
+//! owned by root.
 
 use super::{DISK, Draft, key, provisioners, provisioners::Storage, spots};
 use crate::manifest::{
-    Container, Object, Roles, Workload,
+    Container, Roles, Workload,
     object::json::{has, list, text},
-    redis::roles::Volume,
+    redis::roles::{Redis, Volume},
 };
 use serde_json::Value;
 
-/// Remarks on each Redis that does not start as root, keeps its data on a claim and has no
+/// The user that Bitnami's images run as.
+const BITNAMI_USER: u64 = 1001;
+
+/// The user that a container starts as.
+struct ContainerUser {
+    id: u64,
+    /// The JSON pointer to the field that decides the user.
+    pointer: String,
+}
+
+/// Adds a remark for each Redis that does not start as root, keeps its data on a claim and has no
 /// `fsGroup`.
 pub(super) fn check(draft: &mut Draft<'_>) {
-    // Who is who is a long story; few sets have a candidate.
-    if !draft
+    // Finding the roles is expensive, and few sets have such a container.
+    let has_candidate = draft
         .set
         .workloads()
-        .any(|workload| workload.containers().any(|container| user(&container).is_some()))
-    {
+        .flat_map(|workload| workload.containers())
+        .any(|container| user_without_fs_group(&container).is_some());
+    if !has_candidate {
         return;
     }
+
     for redis in Roles::of(&draft.set).redis {
-        // Compose has neither a cloud's disks nor `fsGroup`.
-        let Some(object) =
-            draft.get(&redis.server.id.workload).filter(|object| !object.is_of_compose())
-        else {
-            continue;
-        };
-        let Some(workload) = Workload::of(object) else { continue };
-        let Some(container) =
-            workload.containers().find(|container| container.pointer == redis.server.id.pointer)
-        else {
-            continue;
-        };
-        let Some((user, at)) = user(&container) else { continue };
-        let class = match &redis.data.volume {
-            Volume::Claim { object, .. } => object
-                .as_ref()
-                .and_then(|key| draft.get(key))
-                .and_then(|claim| claim.str_at("/spec/storageClassName")),
-            Volume::Template { name } => workload
-                .claim_template(name)
-                .and_then(|(_, template)| template.pointer("/spec/storageClassName"))
-                .and_then(Value::as_str),
-            _ => continue,
-        };
-        if class.is_some_and(|class| serves_all(draft, class))
-            || workload.containers().any(|container| gives_rights(&container))
-        {
-            continue;
+        if let Some(remark) = missing_fs_group_remark(draft, &redis) {
+            draft.remark(remark);
         }
-        let place = spots([&object.place_of(&at)]);
-        draft.remark(format!(
-            "{} runs Redis as user {user} without fsGroup ({place}): it can write to kind's \
-             volumes and not to a cloud's disk, which belongs to root; set fsGroup: {user} in the \
-             pod's securityContext",
-            redis.server.id.workload
-        ));
     }
 }
 
-/// The user other than root as whom a container starts in a pod without `fsGroup`, and the pointer
-/// to where that is written.
-fn user(container: &Container<'_>) -> Option<(u64, String)> {
-    let (object, pod) = (container.workload.object, container.workload.pod_spec());
-    if has(&object.json, &format!("{pod}/securityContext/fsGroup")) {
+/// Returns `None` if this Redis does not need an `fsGroup`, or has one.
+fn missing_fs_group_remark(draft: &Draft<'_>, redis: &Redis) -> Option<String> {
+    let id = &redis.server.id;
+    let object = draft.get(&id.workload)?;
+    // Compose has neither cloud disks nor `fsGroup`.
+    if object.is_of_compose() {
         return None;
     }
-    let written =
-        [&container.pointer, &pod].into_iter().map(|at| format!("{at}/securityContext/runAsUser"));
-    let written = written.filter_map(|at| Some((object.at(&at)?.as_u64()?, at))).next();
-    // Bitnami's images name a user of their own.
-    let of_image = || {
-        container
-            .image()
-            .repository
-            .starts_with("bitnami")
-            .then(|| (1001, format!("{}/image", container.pointer)))
+
+    let workload = Workload::of(object)?;
+    let container = workload.containers().find(|container| container.pointer == id.pointer)?;
+    let ContainerUser { id: user, pointer } = user_without_fs_group(&container)?;
+
+    let class = match &redis.data.volume {
+        Volume::Claim { object: claim_key, .. } => claim_key
+            .as_ref()
+            .and_then(|claim_key| draft.get(claim_key))
+            .and_then(|claim| claim.str_at("/spec/storageClassName")),
+        Volume::Template { name } => workload
+            .claim_template(name)
+            .and_then(|(_, template)| template.pointer("/spec/storageClassName"))
+            .and_then(Value::as_str),
+        _ => return None,
     };
-    written.or_else(of_image).filter(|(user, _)| *user != 0)
+    let can_write = class.is_some_and(|class| is_world_writable(draft, class))
+        || workload.containers().any(|container| fixes_permissions(&container));
+    if can_write {
+        return None;
+    }
+
+    let place = spots([&object.place_of(&pointer)]);
+    Some(format!(
+        "{} runs Redis as user {user} without fsGroup ({place}): it can write to kind's volumes \
+         and not to a cloud's disk, which belongs to root; set fsGroup: {user} in the pod's \
+         securityContext",
+        id.workload
+    ))
 }
 
-/// Whether everybody may write to the volumes of a class, wherever it is.
-fn serves_all(draft: &Draft<'_>, class: &str) -> bool {
-    let described = |class: &Object| match text(&class.json, "/provisioner") {
+/// Returns the container's user. Returns `None` if that is root or unknown, or if the pod has an
+/// `fsGroup`.
+fn user_without_fs_group(container: &Container<'_>) -> Option<ContainerUser> {
+    let pod = container.workload.pod_spec();
+    if has(&container.workload.object.json, &format!("{pod}/securityContext/fsGroup")) {
+        return None;
+    }
+    container_user(container, &pod).filter(|user| user.id != 0)
+}
+
+/// Returns the `runAsUser` of the container or of its pod, or else the known user of its image.
+fn container_user(container: &Container<'_>, pod: &str) -> Option<ContainerUser> {
+    for at in [container.pointer.as_str(), pod] {
+        let pointer = format!("{at}/securityContext/runAsUser");
+        if let Some(id) = container.workload.object.at(&pointer).and_then(Value::as_u64) {
+            return Some(ContainerUser { id, pointer });
+        }
+    }
+
+    if !container.image().repository.starts_with("bitnami") {
+        return None;
+    }
+    Some(ContainerUser { id: BITNAMI_USER, pointer: format!("{}/image", container.pointer) })
+}
+
+/// Whether any user may write to the volumes of this storage class, on any cluster.
+fn is_world_writable(draft: &Draft<'_>, class_name: &str) -> bool {
+    let Some(class) = draft.get(&key("StorageClass", "", class_name)) else { return false };
+    match text(&class.json, "/provisioner") {
         DISK => class.str_at("/parameters/mode") == Some("0777"),
         other => provisioners::of_provisioner(other) == Some(Storage::Network),
-    };
-    draft.get(&key("StorageClass", "", class)).is_some_and(described)
+    }
 }
 
-/// Whether a container that runs first opens the volume to others, as charts with
-/// `volumePermissions` do.
-fn gives_rights(container: &Container<'_>) -> bool {
-    let words = ["/command", "/args"]
+/// Whether this is an init container that runs `chown` or `chmod`, as in charts with
+/// `volumePermissions`.
+fn fixes_permissions(container: &Container<'_>) -> bool {
+    let mut words = ["/command", "/args"]
         .into_iter()
         .flat_map(|field| list(container.json, field))
         .filter_map(Value::as_str);
-    container.init && words.into_iter().any(|word| word.contains("chown") || word.contains("chmod"))
+    container.init && words.any(|word| word.contains("chown") || word.contains("chmod"))
 }

@@ -1,5 +1,5 @@
-//! Objects of which an operator makes a Secret or ConfigMap: `SealedSecret`, `ExternalSecret`,
-//! `Certificate` and their like.
+//! Recognizes the custom resources from which an operator creates a Secret, such as `SealedSecret`,
+//! `ExternalSecret` and `Certificate`.
 
 use super::key;
 use crate::manifest::{
@@ -8,23 +8,24 @@ use crate::manifest::{
 };
 use std::collections::BTreeMap;
 
-/// An object that stands for one which an operator would make.
+/// A custom resource from which an operator would create a Secret. Several resources that write to
+/// the same Secret are merged into one.
 pub(crate) struct Maker {
-    /// Its position in the set.
+    /// The resource's position in the set.
     pub(crate) index: usize,
-    /// The entries that it lists.
+    /// The entries of the Secret that the resource lists.
     pub(super) entries: Vec<String>,
-    /// It writes no other entries.
+    /// Whether the operator writes only the listed entries.
     lists_all: bool,
-    /// It writes into a Secret that something else creates.
+    /// Whether the operator writes into a Secret that something else creates.
     only_adds: bool,
-    /// The Secret stays when this object is deleted.
+    /// Whether the Secret stays when the resource is deleted.
     pub(crate) leaves_it: bool,
 }
 
-/// Kinds with the pointer to the name of what they make; where that is not written, it bears their
-/// own name.
-const NAMES: &[(&str, &str)] = &[
+/// The kinds of resources, each with the JSON pointer to the name of its Secret. If that field is
+/// not set, the Secret has the name of the resource.
+const SECRET_NAME_FIELDS: &[(&str, &str)] = &[
     ("SealedSecret", "/spec/template/metadata/name"),
     ("ExternalSecret", "/spec/target/name"),
     ("Certificate", "/spec/secretName"),
@@ -38,77 +39,99 @@ const NAMES: &[(&str, &str)] = &[
 ];
 
 impl Maker {
-    /// What the operators of a set would make, by its key.
+    /// Returns all such resources of a set, by the key of the Secret that they create.
     pub(crate) fn all_of(set: &ManifestSet) -> BTreeMap<ObjectKey, Self> {
-        let mut found: BTreeMap<ObjectKey, Self> = BTreeMap::new();
-        for (index, object) in set.objects.iter().enumerate() {
-            let Some((_, pointer)) = NAMES.iter().find(|(kind, _)| *kind == object.kind()) else {
-                continue;
-            };
-            let name = object
-                .str_at(pointer)
-                .filter(|name| !name.is_empty())
-                .unwrap_or_else(|| object.name());
-            let policy = text(&object.json, "/spec/target/creationPolicy");
-            let may_have_more = ["/spec/dataFrom", "/spec/target/template/templateFrom"]
-                .iter()
-                .any(|field| has(&object.json, field));
-            let only_adds = matches!(policy, "Merge" | "None");
-            let leaves_it = object.kind() == "Certificate" || only_adds || policy == "Orphan";
-            let lists_all = match object.kind() {
-                "SealedSecret" => true,
-                "ExternalSecret" => !may_have_more && has(&object.json, "/spec/data"),
-                _ => false,
-            };
-            let secret = key("Secret", object.namespace(), name);
-            let mut maker =
-                Self { index, entries: entries(object), lists_all, only_adds, leaves_it };
-            // Several may write into one Secret.
-            if let Some(earlier) = found.remove(&secret) {
-                maker.entries.extend(earlier.entries);
-                maker.lists_all &= earlier.lists_all;
-                maker.only_adds &= earlier.only_adds;
-                if !earlier.leaves_it {
-                    maker.index = earlier.index;
-                    maker.leaves_it = false;
-                }
+        let mut by_secret: BTreeMap<ObjectKey, Self> = BTreeMap::new();
+        for (index, resource) in set.objects.iter().enumerate() {
+            let Some(secret) = secret_key(resource) else { continue };
+            let mut current = Self::new(index, resource);
+            if let Some(earlier) = by_secret.remove(&secret) {
+                current.merge(earlier);
             }
-            found.insert(secret, maker);
+            by_secret.insert(secret, current);
         }
-        found
+        by_secret
+    }
+
+    fn new(index: usize, resource: &Object) -> Self {
+        let policy = text(&resource.json, "/spec/target/creationPolicy");
+        let only_adds = matches!(policy, "Merge" | "None");
+        let secret_stays = resource.kind() == "Certificate" || only_adds || policy == "Orphan";
+        Self {
+            index,
+            entries: listed_entries(resource),
+            lists_all: lists_all_entries(resource),
+            only_adds,
+            leaves_it: secret_stays,
+        }
+    }
+
+    /// Adds an earlier resource that writes to the same Secret. If deleting that resource deletes
+    /// the Secret, it represents both.
+    fn merge(&mut self, earlier: Self) {
+        self.entries.extend(earlier.entries);
+        self.lists_all &= earlier.lists_all;
+        self.only_adds &= earlier.only_adds;
+        if !earlier.leaves_it {
+            self.index = earlier.index;
+            self.leaves_it = false;
+        }
     }
 
     /// Whether [`Self::all_of`] reads objects of this kind.
     pub(crate) fn knows(kind: &str) -> bool {
-        NAMES.iter().any(|(known, _)| *known == kind)
+        SECRET_NAME_FIELDS.iter().any(|(known, _)| *known == kind)
     }
 
-    /// Whether the Secret may have this entry, if no file has the Secret.
+    /// Whether the Secret may have this entry, given that the Secret itself is in no file.
     pub(crate) fn may_make(&self, entry: &str) -> bool {
         self.only_adds || self.may_write(entry)
     }
 
+    /// Whether the operator may write this entry.
     pub(super) fn may_write(&self, entry: &str) -> bool {
         !self.lists_all || self.lists(entry)
     }
 
     pub(crate) fn lists(&self, entry: &str) -> bool {
-        self.entries.iter().any(|own| own == entry)
+        self.entries.iter().any(|listed| listed == entry)
     }
 }
 
-fn entries(object: &Object) -> Vec<String> {
-    if object.kind() == "Certificate" {
+/// Returns the Secret that an operator creates from this resource, or `None` for any other kind.
+fn secret_key(resource: &Object) -> Option<ObjectKey> {
+    let (_, pointer) = SECRET_NAME_FIELDS.iter().find(|(kind, _)| *kind == resource.kind())?;
+    let name = match resource.str_at(pointer) {
+        None | Some("") => resource.name(),
+        Some(name) => name,
+    };
+    Some(key("Secret", resource.namespace(), name))
+}
+
+fn lists_all_entries(resource: &Object) -> bool {
+    match resource.kind() {
+        "SealedSecret" => true,
+        "ExternalSecret" => {
+            let may_have_more = has(&resource.json, "/spec/dataFrom")
+                || has(&resource.json, "/spec/target/template/templateFrom");
+            !may_have_more && has(&resource.json, "/spec/data")
+        }
+        _ => false,
+    }
+}
+
+fn listed_entries(resource: &Object) -> Vec<String> {
+    if resource.kind() == "Certificate" {
         return ["ca.crt", "tls.crt", "tls.key"].map(ToOwned::to_owned).to_vec();
     }
-    let maps = ["/spec/encryptedData", "/spec/template/data", "/spec/target/template/data"];
-    let named = maps.iter().flat_map(|field| map(&object.json, field).keys().cloned());
-    named
-        .chain(
-            list(&object.json, "/spec/data")
-                .iter()
-                .map(|entry| text(entry, "/secretKey").to_owned()),
-        )
-        .filter(|name| !name.is_empty())
-        .collect()
+
+    let mut names: Vec<String> = Vec::new();
+    for field in ["/spec/encryptedData", "/spec/template/data", "/spec/target/template/data"] {
+        names.extend(map(&resource.json, field).keys().cloned());
+    }
+    for item in list(&resource.json, "/spec/data") {
+        names.push(text(item, "/secretKey").to_owned());
+    }
+    names.retain(|name| !name.is_empty());
+    names
 }

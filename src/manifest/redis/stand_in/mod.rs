@@ -1,5 +1,9 @@
-//! Gives what lives outside a team's files a stand-in, so that their manifests start elsewhere; it
-//! knows no target and applies nothing.
+//! Creates stand-ins for the things that manifests expect from their own cluster, so that they can
+//! start on another one.
+//!
+//! Such things are Secrets, storage classes, node labels or NFS shares that no file describes. This
+//! module only edits the manifest set and explains each edit in a remark. It knows no target and
+//! applies nothing.
 
 pub(in crate::manifest) mod certificates;
 pub(in crate::manifest) mod configuration;
@@ -21,37 +25,40 @@ use crate::manifest::{ManifestSet, Object, ObjectKey, Place, object::objects::is
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The provisioner of kind and k3s: directories of a node, writable for everybody.
+/// The provisioner of kind and k3s. Its volumes are world-writable directories on a node.
 pub const LOCAL_PATH: &str = "rancher.io/local-path";
-/// The provisioner of disks that behave as a cloud's do: file systems of their own, owned by root,
-/// to which `fsGroup` is applied. Only the local target has it. Parameters: `mode` (octal),
-/// `shared: "true"` (follows the pod to any node), `resizer: "true"` (expands).
+
+/// The provisioner of volumes that behave like cloud disks: each is a file system of its own, is
+/// owned by root, and has `fsGroup` applied. Only the local target has it.
+///
+/// Its parameters are `mode` (octal), `shared: "true"` (the volume follows its pod to any node) and
+/// `resizer: "true"` (the volume can be expanded).
 pub const DISK: &str = "redis-conformance.local/disk";
 
-/// What a cluster has that manifests may name.
+/// The parts of a cluster that manifests may refer to.
 #[derive(Clone, Copy, Debug)]
 pub struct Surroundings<'a> {
     /// The live Node objects.
     pub nodes: &'a [Value],
     /// The live StorageClass objects.
     pub classes: &'a [Value],
-    /// New volumes can behave as a cloud's disks do ([`DISK`]).
+    /// Whether the cluster has the [`DISK`] provisioner, whose volumes behave like cloud disks.
     pub has_disks: bool,
 }
 
-/// A set that can start, and what had to be made or changed for that.
+/// A manifest set that can start, with remarks on what was created or changed for that.
 #[derive(Clone, Debug)]
 pub struct Completed {
     /// The set with its stand-ins.
     pub set: ManifestSet,
-    /// One sentence for each thing that was made, changed or is in doubt.
+    /// One sentence for each thing that was created, was changed or is in doubt.
     pub remarks: Vec<String>,
 }
 
-/// Makes what the containers of a set ask for and no file holds, and changes what only another
-/// cluster could carry out.
+/// Creates the objects that the set refers to but does not contain, and changes the parts that only
+/// another cluster could run.
 ///
-/// What needs nothing stays as it is, and a completed set needs nothing more. References that look
+/// Everything else stays as it is, and completing a set again changes nothing. References that look
 /// like typing errors are left alone.
 #[must_use]
 pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed {
@@ -64,18 +71,22 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
     configuration::complete(&mut draft);
     named::complete(&mut draft);
     group::check(&mut draft);
-    // Of an operator's objects only what it would make was of use, unless that operator runs.
+
+    // A custom resource is kept only if its operator runs. The others were needed only to know
+    // what their operators would create.
     let operated: Vec<ObjectKey> = draft.set.objects.iter().filter_map(Object::made_for).collect();
     draft
         .set
         .objects
         .retain(|object| is_built_in(object.api_version()) || operated.contains(&object.key()));
+
     Completed { set: draft.set, remarks: draft.remarks }
 }
 
-/// A set on its way, with its objects by key.
+/// A manifest set that is being completed.
 struct Draft<'a> {
     set: ManifestSet,
+    /// The position of each object in the set.
     index: BTreeMap<ObjectKey, usize>,
     surroundings: &'a Surroundings<'a>,
     remarks: Vec<String>,
@@ -88,69 +99,66 @@ impl<'a> Draft<'a> {
         draft
     }
 
+    /// Rebuilds the index, after objects were removed or their keys changed.
     fn reindex(&mut self) {
-        self.index = self
-            .set
-            .objects
-            .iter()
-            .enumerate()
-            .map(|(index, object)| (object.key(), index))
-            .collect();
+        let objects = self.set.objects.iter().enumerate();
+        self.index = objects.map(|(position, object)| (object.key(), position)).collect();
     }
 
     fn get(&self, key: &ObjectKey) -> Option<&Object> {
-        self.index.get(key).map(|index| &self.set.objects[*index])
+        self.index.get(key).map(|position| &self.set.objects[*position])
     }
 
     fn has(&self, kind: &str, namespace: &str, name: &str) -> bool {
         self.index.contains_key(&key(kind, namespace, name))
     }
 
-    /// The names of the objects of a kind in a namespace.
+    /// Returns the names of the objects of a kind in a namespace.
     fn names(&self, kind: &str, namespace: &str) -> impl Iterator<Item = &str> {
-        let from = key(kind, namespace, "");
-        let same = (from.kind.clone(), from.namespace.clone());
+        let first = key(kind, namespace, "");
         self.index
-            .range(from..)
+            .range(first.clone()..)
             .map(|(key, _)| key)
-            .take_while(move |key| key.kind == same.0 && key.namespace == same.1)
+            .take_while(move |key| key.kind == first.kind && key.namespace == first.namespace)
             .map(|key| key.name.as_str())
     }
 
-    /// Adds an object that no file holds; what is said of it points to the place that asks for it.
+    /// Adds an object that is in no file. Messages about it will point to `place`, which should be
+    /// the reference to it.
     fn make(&mut self, json: Value, place: Place) {
         let object = Object::made(json, place);
         self.index.insert(object.key(), self.set.objects.len());
         self.set.objects.push(object);
     }
 
-    /// Whether a name that no object has looks like a slip for that of another one, which is then
-    /// said: the pod fails as it would elsewhere.
+    /// Adds a remark and returns true if the name of a missing object looks like a typing error for
+    /// that of an existing one. It then gets no stand-in, so that the pod fails as it would
+    /// elsewhere.
     fn is_typing_error(&mut self, kind: &str, namespace: &str, name: &str, place: &Place) -> bool {
-        let Some(meant) = self
-            .names(kind, namespace)
-            .find(|other| nearly::is_nearly(name, other))
-            .map(ToOwned::to_owned)
-        else {
-            return false;
-        };
-        self.remark(format!(
-            "{} asks for {kind} {name}, which is in no file; {meant} is: a typing error?",
-            spots([place])
-        ));
+        let similar = self.names(kind, namespace).find(|other| nearly::is_nearly(name, other));
+        let Some(meant) = similar.map(ToOwned::to_owned) else { return false };
+
+        self.remark(typing_error_remark(kind, name, &meant, place));
         true
     }
 
-    fn remark(&mut self, words: impl Into<String>) {
-        self.remarks.push(words.into());
+    fn remark(&mut self, remark: impl Into<String>) {
+        self.remarks.push(remark.into());
     }
+}
+
+fn typing_error_remark(kind: &str, name: &str, meant: &str, place: &Place) -> String {
+    format!(
+        "{} asks for {kind} {name}, which is in no file; {meant} is: a typing error?",
+        spots([place])
+    )
 }
 
 fn key(kind: &str, namespace: &str, name: &str) -> ObjectKey {
     ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
 }
 
-/// `redis.yaml:24`, and how many more places there are.
+/// Formats the first location and the number of other lines, as in `redis.yaml:24 and 2 more`.
 fn spots<'p>(places: impl IntoIterator<Item = &'p Place>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for place in places {
@@ -159,6 +167,7 @@ fn spots<'p>(places: impl IntoIterator<Item = &'p Place>) -> String {
             lines.push(line);
         }
     }
+
     match lines.as_slice() {
         [] => String::new(),
         [only] => only.clone(),

@@ -1,97 +1,146 @@
-//! Namespaces, service accounts and priority classes, which are only there to be named, and kinds
-//! that run as another one.
+//! Creates the Namespaces, ServiceAccounts and PriorityClasses that only have to exist for pods to
+//! start. It also removes RuntimeClasses from pods, and runs ReplicationControllers as ReplicaSets.
 
 use super::{Draft, spots};
 use crate::manifest::{
-    Place, Workload,
+    ManifestSet, Place, Workload,
     object::{json::text, pointer},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Makes what is named and in no file.
-pub(super) fn complete(draft: &mut Draft<'_>) {
-    // A runtime is installed on nodes, and no object brings it along.
-    let mut runtimes: BTreeMap<String, Vec<Place>> = BTreeMap::new();
-    let mut wanted: Vec<(&str, String, String, Place)> = Vec::new();
-    for object in &mut draft.set.objects {
-        let namespace = object.namespace().to_owned();
-        if !namespace.is_empty() {
-            let place = object.place_of("/metadata/namespace");
-            wanted.push(("Namespace", String::new(), namespace.clone(), place));
-        }
-        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { continue };
-        for (field, kind) in [
-            ("serviceAccountName", "ServiceAccount"),
-            ("serviceAccount", "ServiceAccount"),
-            ("priorityClassName", "PriorityClass"),
-        ] {
-            let at = format!("{spec}/{field}");
-            let name = text(&object.json, &at).to_owned();
-            let namespace =
-                if kind == "ServiceAccount" { namespace.clone() } else { String::new() };
-            wanted.push((kind, namespace, name, object.place_of(&at)));
-        }
-        let at = format!("{spec}/runtimeClassName");
-        if let Some(Value::String(name)) = object.at(&at).cloned() {
-            runtimes.entry(name).or_default().push(object.place_of(&at));
-            pointer::remove(&mut object.json, &at);
+/// The fields of a pod spec that name another object, with the kind of that object.
+const POD_FIELDS: [(&str, &str); 3] = [
+    ("serviceAccountName", "ServiceAccount"),
+    ("serviceAccount", "ServiceAccount"),
+    ("priorityClassName", "PriorityClass"),
+];
+
+/// A Namespace, ServiceAccount or PriorityClass that a manifest refers to.
+struct NamedObject {
+    kind: &'static str,
+    /// Empty for a kind without a namespace.
+    namespace: String,
+    name: String,
+    /// The location of the reference.
+    place: Place,
+}
+
+impl NamedObject {
+    /// Whether every cluster has this object from the start.
+    fn is_predefined(&self) -> bool {
+        match self.kind {
+            "Namespace" => self.name == "default" || self.name.starts_with("kube-"),
+            "ServiceAccount" => self.name == "default",
+            _ => self.name.starts_with("system-"),
         }
     }
-    for (kind, namespace, name, place) in wanted {
-        if name.is_empty() || is_everywhere(kind, &name) || draft.has(kind, &namespace, &name) {
-            continue;
-        }
-        let mut json = json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name } });
-        match kind {
-            "ServiceAccount" => json["metadata"]["namespace"] = namespace.into(),
+
+    fn minimal_manifest(&self) -> Value {
+        let mut json =
+            json!({ "apiVersion": "v1", "kind": self.kind, "metadata": { "name": self.name } });
+        match self.kind {
+            "ServiceAccount" => json["metadata"]["namespace"] = self.namespace.as_str().into(),
             "PriorityClass" => {
                 json["apiVersion"] = "scheduling.k8s.io/v1".into();
                 json["value"] = 0.into();
             }
             _ => {}
         }
-        draft.make(json, place.clone());
+        json
+    }
+}
+
+/// Creates the objects that are named but are in no file, and removes each `runtimeClassName`.
+pub(super) fn complete(draft: &mut Draft<'_>) {
+    for named in named_objects(&draft.set) {
+        if named.is_predefined() || draft.has(named.kind, &named.namespace, &named.name) {
+            continue;
+        }
+
+        let at = spots([&named.place]);
+        draft.make(named.minimal_manifest(), named.place);
         let made =
             draft.set.objects.last().map(|object| object.key().to_string()).unwrap_or_default();
-        draft.remark(format!("{made} is in no file ({}): made for this run", spots([&place])));
+        draft.remark(format!("{made} is in no file ({at}): made for this run"));
     }
-    for (name, places) in runtimes {
-        let remark = format!(
+
+    remove_runtime_classes(draft);
+}
+
+fn named_objects(set: &ManifestSet) -> Vec<NamedObject> {
+    let mut named = Vec::new();
+    for object in &set.objects {
+        if !object.namespace().is_empty() {
+            named.push(NamedObject {
+                kind: "Namespace",
+                namespace: String::new(),
+                name: object.namespace().to_owned(),
+                place: object.place_of("/metadata/namespace"),
+            });
+        }
+
+        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { continue };
+        for (field, kind) in POD_FIELDS {
+            let at = format!("{spec}/{field}");
+            let name = text(&object.json, &at);
+            if name.is_empty() {
+                continue;
+            }
+
+            let namespace = if kind == "ServiceAccount" { object.namespace() } else { "" };
+            named.push(NamedObject {
+                kind,
+                namespace: namespace.to_owned(),
+                name: name.to_owned(),
+                place: object.place_of(&at),
+            });
+        }
+    }
+    named
+}
+
+/// Lets all pods use the default runtime. A runtime is installed on the nodes, so no object can
+/// stand in for it.
+fn remove_runtime_classes(draft: &mut Draft<'_>) {
+    let mut places_by_class: BTreeMap<String, Vec<Place>> = BTreeMap::new();
+    for object in &mut draft.set.objects {
+        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { continue };
+        let at = format!("{spec}/runtimeClassName");
+        if let Some(Value::String(name)) = object.at(&at).cloned() {
+            places_by_class.entry(name).or_default().push(object.place_of(&at));
+            pointer::remove(&mut object.json, &at);
+        }
+    }
+
+    for (name, places) in places_by_class {
+        draft.remark(format!(
             "RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its \
              place",
             spots(&places)
-        );
-        draft.remark(remark);
+        ));
     }
 }
 
-/// Whether each cluster has it from the beginning.
-fn is_everywhere(kind: &str, name: &str) -> bool {
-    match kind {
-        "Namespace" => name == "default" || name.starts_with("kube-"),
-        "ServiceAccount" => name == "default",
-        _ => name.starts_with("system-"),
-    }
-}
-
-/// Makes a ReplicaSet of each ReplicationController, its forerunner: the same but for its selector.
+/// Turns each ReplicationController into its successor, a ReplicaSet. They differ only in the form
+/// of the selector.
 pub(super) fn run_replication_controllers(draft: &mut Draft<'_>) {
     let mut remarks = Vec::new();
-    for object in
-        draft.set.objects.iter_mut().filter(|object| object.kind() == "ReplicationController")
-    {
+    for object in &mut draft.set.objects {
+        if object.kind() != "ReplicationController" {
+            continue;
+        }
         remarks.push(format!("{} ({}) runs as a ReplicaSet", object.key(), spots([&object.place])));
-        let labels = object.at("/spec/template/metadata/labels").cloned().unwrap_or_default();
-        let selector = object
-            .at("/spec/selector")
-            .filter(|selector| !selector.is_null())
-            .cloned()
-            .unwrap_or(labels);
+
+        let selector = match object.at("/spec/selector") {
+            Some(selector) if !selector.is_null() => selector.clone(),
+            _ => object.at("/spec/template/metadata/labels").cloned().unwrap_or_default(),
+        };
         object.json["apiVersion"] = "apps/v1".into();
         object.json["kind"] = "ReplicaSet".into();
         pointer::set(&mut object.json, "/spec/selector", json!({ "matchLabels": selector }));
     }
+
     if !remarks.is_empty() {
         draft.remarks.append(&mut remarks);
         draft.reindex();

@@ -1,43 +1,62 @@
-//! Whether one name looks like a typing error of another.
+//! Decides whether one name looks like a typing error of another.
 
-/// Whether two different names differ by one slip of the hand: a letter too many, too few or
-/// another, two letters swapped, or only by case and separators. Digits and short words distinguish
-/// things on purpose: `app-1` and `app-2`, `cache-eu` and `cache-us`.
-pub(in crate::manifest) fn is_nearly(one: &str, other: &str) -> bool {
-    if one == other {
+/// Shorter words differ on purpose, as in `cache-eu` and `cache-us`.
+const MIN_WORD_LENGTH: usize = 4;
+
+/// Whether two different names differ only by case and separators, or by one typing error: a letter
+/// is added, missing or wrong, or two letters are swapped.
+///
+/// A difference in a digit or in a short word is taken as intended, as in `app-1` and `app-2`.
+pub(in crate::manifest) fn is_nearly(left: &str, right: &str) -> bool {
+    if left == right {
         return false;
     }
-    let (one, other) = (one.to_lowercase(), other.to_lowercase());
-    let words = |name: &str| {
-        name.split(|c: char| !c.is_alphanumeric()).map(ToOwned::to_owned).collect::<Vec<String>>()
-    };
-    let (ours, theirs) = (words(&one), words(&other));
-    if ours.concat() == theirs.concat() {
+
+    let left_words = lowercase_words(left);
+    let right_words = lowercase_words(right);
+    if left_words.concat() == right_words.concat() {
         return true;
     }
-    let mut differing = ours.iter().zip(&theirs).filter(|(one, other)| one != other);
-    let only = differing.next().filter(|_| ours.len() == theirs.len());
-    only.is_some_and(|(one, other)| is_slip(one, other)) && differing.next().is_none()
+    if left_words.len() != right_words.len() {
+        return false;
+    }
+
+    let differing: Vec<(&String, &String)> =
+        left_words.iter().zip(&right_words).filter(|(left, right)| left != right).collect();
+    match differing.as_slice() {
+        [(left, right)] => differs_by_one_edit(left, right),
+        _ => false,
+    }
 }
 
-fn is_slip(one: &str, other: &str) -> bool {
-    let (one, other): (Vec<char>, Vec<char>) = (one.chars().collect(), other.chars().collect());
-    let shorter = one.len().min(other.len());
-    let start = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
-    let end = one
-        .iter()
-        .rev()
-        .zip(other.iter().rev())
-        .take_while(|(one, other)| one == other)
-        .count()
-        .min(shorter - start);
-    let (one, other) = (&one[start..one.len() - end], &other[start..other.len() - end]);
-    let right = match (one, other) {
+fn lowercase_words(name: &str) -> Vec<String> {
+    let name = name.to_lowercase();
+    name.split(|letter: char| !letter.is_alphanumeric()).map(ToOwned::to_owned).collect()
+}
+
+fn differs_by_one_edit(left: &str, right: &str) -> bool {
+    let left: Vec<char> = left.chars().collect();
+    let right: Vec<char> = right.chars().collect();
+    if left.len().min(right.len()) < MIN_WORD_LENGTH {
+        return false;
+    }
+
+    // Strip the common beginning, and then the common end.
+    let prefix = left.iter().zip(&right).take_while(|(a, b)| a == b).count();
+    let left = &left[prefix..];
+    let right = &right[prefix..];
+    let suffix = left.iter().rev().zip(right.iter().rev()).take_while(|(a, b)| a == b).count();
+    let left = &left[..left.len() - suffix];
+    let right = &right[..right.len() - suffix];
+
+    let is_one_edit = match (left, right) {
+        // A letter is added, wrong or missing.
         ([] | [_], [_]) | ([_], []) => true,
+        // Two letters are swapped.
         ([a, b], [c, d]) => a == d && b == c,
         _ => false,
     };
-    shorter >= 4 && right && one.iter().chain(other).all(|letter| letter.is_alphabetic())
+    is_one_edit && left.iter().chain(right).all(|letter| letter.is_alphabetic())
 }
 
 #[cfg(test)]

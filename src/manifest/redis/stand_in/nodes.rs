@@ -1,5 +1,7 @@
-//! Conditions on nodes that no node of the cluster fulfils: a name pins to one node of it, a label
-//! that no node has is left out.
+//! Relaxes the scheduling conditions that no node of this cluster fulfils.
+//!
+//! An unknown node name is replaced with that of a real node. A label that no node has is removed
+//! from selectors, and replaced with the host name where it is a topology key.
 
 use super::{Draft, spots};
 use crate::manifest::{
@@ -14,64 +16,48 @@ use std::collections::BTreeMap;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const VOLUME_AFFINITY: &str = "/spec/nodeAffinity/required";
 
-/// What was changed, each thing with its places.
-#[derive(Default)]
-struct Changed {
-    labels: BTreeMap<String, Vec<Place>>,
-    domains: BTreeMap<String, Vec<Place>>,
-}
-
-/// Changes what keeps pods and volumes of a set from every node.
+/// Changes the conditions that would keep the set's pods and volumes off every node.
 pub(super) fn complete(draft: &mut Draft<'_>) {
-    let all = draft.surroundings.nodes;
-    let takes_any = |node: &&Value| {
-        node["spec"]["unschedulable"] != true
-            && list(node, "/spec/taints").iter().all(|taint| taint["effect"] == "PreferNoSchedule")
-    };
-    let mut nodes: Vec<&Value> = all.iter().filter(takes_any).collect();
-    if nodes.is_empty() {
-        nodes = all.iter().collect();
-    }
-    if nodes.is_empty() {
+    let all_nodes = draft.surroundings.nodes;
+    if all_nodes.is_empty() {
         return;
     }
-    let names = stand_ins(draft, &nodes);
-    let mut changed = Changed::default();
+    let mut usable_nodes: Vec<&Value> =
+        all_nodes.iter().filter(|node| accepts_any_pod(node)).collect();
+    if usable_nodes.is_empty() {
+        usable_nodes = all_nodes.iter().collect();
+    }
+
+    let substitutes = choose_substitutes(draft, &usable_nodes);
+    let mut relaxer = ConditionRelaxer {
+        all_nodes,
+        removed_labels: BTreeMap::new(),
+        replaced_topology_keys: BTreeMap::new(),
+    };
     for object in &mut draft.set.objects {
-        for at in named(object) {
-            if let Some((node, _)) = object.str_at(&at).and_then(|name| names.get(name)) {
-                pointer::set(&mut object.json, &at, node.as_str().into());
+        for at in node_name_pointers(object) {
+            if let Some(substitute) = object.str_at(&at).and_then(|name| substitutes.get(name)) {
+                pointer::set(&mut object.json, &at, substitute.node.as_str().into());
             }
         }
-        if object.kind() == "PersistentVolume" {
-            affinity(object, "/spec/nodeAffinity/required", &nodes, all, &mut changed);
-            continue;
-        }
-        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { continue };
-        let fitting = select(object, &spec, &nodes, all, &mut changed);
-        affinity(
-            object,
-            &format!("{spec}/affinity/nodeAffinity/{REQUIRED}"),
-            &fitting,
-            all,
-            &mut changed,
-        );
-        domains(object, &spec, all, &mut changed);
+        relaxer.relax(object, &usable_nodes);
     }
-    for (name, (node, places)) in &names {
+
+    for (name, SubstituteNode { node, places }) in &substitutes {
         draft.remark(format!(
             "No node of this cluster is called {name} ({}): {node} stands in for it",
             spots(places)
         ));
     }
-    for (label, places) in &changed.labels {
+    for (label, places) in &relaxer.removed_labels {
         draft.remark(format!(
             "No node of this cluster has the label {label} ({}): left out of the condition",
             spots(places)
         ));
     }
-    for (key, places) in &changed.domains {
+    for (key, places) in &relaxer.replaced_topology_keys {
         draft.remark(format!(
             "No node of this cluster has the label {key} ({}): each node counts as one {key}",
             spots(places)
@@ -79,173 +65,251 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
     }
 }
 
-type StandIns = BTreeMap<String, (String, Vec<Place>)>;
+/// Whether a pod without tolerations can be scheduled on this node.
+fn accepts_any_pod(node: &Value) -> bool {
+    node["spec"]["unschedulable"] != true
+        && list(node, "/spec/taints").iter().all(|taint| taint["effect"] == "PreferNoSchedule")
+}
 
-/// A node for each name that no node has. Different names get different nodes as long as there are
-/// some, so that pods which avoid one another find their places.
-fn stand_ins(draft: &Draft<'_>, nodes: &[&Value]) -> StandIns {
-    let mut names = StandIns::new();
+/// The real node that stands in for an unknown node name.
+#[derive(Default)]
+struct SubstituteNode {
+    node: String,
+    /// Where the unknown name is written.
+    places: Vec<Place>,
+}
+
+/// Chooses one of `usable_nodes` for each node name that the cluster does not have.
+///
+/// Different names get different nodes while there are enough, so that pods with anti-affinity can
+/// still be scheduled.
+fn choose_substitutes(
+    draft: &Draft<'_>,
+    usable_nodes: &[&Value],
+) -> BTreeMap<String, SubstituteNode> {
+    let mut substitutes: BTreeMap<String, SubstituteNode> = BTreeMap::new();
     for object in &draft.set.objects {
-        for at in named(object) {
+        for at in node_name_pointers(object) {
             let name = object.str_at(&at).unwrap_or_default();
-            let is_node = |node: &Value| {
-                text(node, "/metadata/name") == name
-                    || labels(node).get(HOSTNAME).is_some_and(|label| label == name)
-            };
-            if !name.is_empty() && !draft.surroundings.nodes.iter().any(is_node) {
-                names.entry(name.to_owned()).or_default().1.push(object.place_of(&at));
+            if name.is_empty() || draft.surroundings.nodes.iter().any(|node| is_named(node, name)) {
+                continue;
             }
+            substitutes.entry(name.to_owned()).or_default().places.push(object.place_of(&at));
         }
     }
-    for ((node, _), live) in names.values_mut().zip(nodes.iter().cycle()) {
-        text(live, "/metadata/name").clone_into(node);
+
+    for (substitute, node) in substitutes.values_mut().zip(usable_nodes.iter().cycle()) {
+        text(node, "/metadata/name").clone_into(&mut substitute.node);
     }
-    names
+    substitutes
 }
 
-/// The pointers to all names of nodes in the conditions of an object.
-fn named(object: &Object) -> Vec<String> {
-    let (mut found, required) = match Workload::of(object).map(|workload| workload.pod_spec()) {
-        Some(spec) => (
-            vec![
-                format!("{spec}/nodeName"),
-                pointer::join(&format!("{spec}/nodeSelector"), HOSTNAME),
-            ],
-            format!("{spec}/affinity/nodeAffinity/{REQUIRED}"),
-        ),
-        None if object.kind() == "PersistentVolume" => {
-            (Vec::new(), "/spec/nodeAffinity/required".to_owned())
+/// Whether this is the node's name or its host name label.
+fn is_named(node: &Value, name: &str) -> bool {
+    text(node, "/metadata/name") == name
+        || labels(node).get(HOSTNAME).is_some_and(|label| label == name)
+}
+
+/// Returns the JSON pointers at which a workload or a PersistentVolume may name a node.
+fn node_name_pointers(object: &Object) -> Vec<String> {
+    if let Some(workload) = Workload::of(object) {
+        let spec = workload.pod_spec();
+        let mut pointers = vec![
+            format!("{spec}/nodeName"),
+            pointer::join(&format!("{spec}/nodeSelector"), HOSTNAME),
+        ];
+        pointers.extend(node_names_in_affinity(object, &node_affinity_pointer(&spec)));
+        pointers
+    } else if object.kind() == "PersistentVolume" {
+        node_names_in_affinity(object, VOLUME_AFFINITY)
+    } else {
+        Vec::new()
+    }
+}
+
+/// Returns the JSON pointer to the required node affinity of a pod spec.
+fn node_affinity_pointer(spec: &str) -> String {
+    format!("{spec}/affinity/nodeAffinity/{REQUIRED}")
+}
+
+/// Returns the JSON pointers to the node names that the node affinity at `affinity` allows.
+fn node_names_in_affinity(object: &Object, affinity: &str) -> Vec<String> {
+    let mut conditions = Vec::new();
+    for (term, _) in object.items_at(&format!("{affinity}/nodeSelectorTerms")) {
+        for field in ["matchExpressions", "matchFields"] {
+            conditions.extend(object.items_at(&format!("{term}/{field}")));
         }
-        None => return Vec::new(),
-    };
-    let terms = object.items_at(&format!("{required}/nodeSelectorTerms"));
-    let conditions = terms.flat_map(|(term, _)| {
-        ["matchExpressions", "matchFields"].map(|field| format!("{term}/{field}"))
-    });
-    let conditions = conditions.flat_map(|at| object.items_at(&at));
-    let by_name = conditions.filter(|(_, condition)| {
-        matches!(text(condition, "/key"), HOSTNAME | "metadata.name")
-            && condition["operator"] == "In"
-    });
-    found.extend(
-        by_name.flat_map(|(at, _)| object.items_at(&format!("{at}/values")).map(|(at, _)| at)),
-    );
-    found
+    }
+
+    let mut pointers = Vec::new();
+    for (at, condition) in conditions {
+        let is_about_name = matches!(text(condition, "/key"), HOSTNAME | "metadata.name");
+        if is_about_name && condition["operator"] == "In" {
+            pointers.extend(object.items_at(&format!("{at}/values")).map(|(item, _)| item));
+        }
+    }
+    pointers
 }
 
-/// Makes `nodeSelector` choose some node; gives those that it chooses.
-fn select<'n>(
-    object: &mut Object,
-    spec: &str,
-    nodes: &[&'n Value],
-    all: &'n [Value],
-    changed: &mut Changed,
-) -> Vec<&'n Value> {
-    let selector = format!("{spec}/nodeSelector");
-    let wanted = map(&object.json, &selector).clone();
-    // A name that was given counts before labels: they may be another node's.
-    let by_name = wanted.iter().filter(|(key, _)| *key == HOSTNAME);
-    let mut fitting: Vec<&Value> =
-        all.iter().filter(|node| selector::holds(&wanted, labels(node))).collect();
-    if !fitting.is_empty() {
-        return fitting;
+/// Edits conditions on node labels, and records each edit with its locations.
+struct ConditionRelaxer<'n> {
+    /// Includes the nodes that are tainted or cordoned.
+    all_nodes: &'n [Value],
+    removed_labels: BTreeMap<String, Vec<Place>>,
+    replaced_topology_keys: BTreeMap<String, Vec<Place>>,
+}
+
+impl<'n> ConditionRelaxer<'n> {
+    fn relax(&mut self, object: &mut Object, usable_nodes: &[&'n Value]) {
+        if object.kind() == "PersistentVolume" {
+            self.relax_affinity(object, VOLUME_AFFINITY, usable_nodes);
+            return;
+        }
+
+        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { return };
+        let selected_nodes = self.relax_node_selector(object, &spec, usable_nodes);
+        self.relax_affinity(object, &node_affinity_pointer(&spec), &selected_nodes);
+        self.replace_topology_keys(object, &spec);
     }
-    fitting = nodes.to_vec();
-    for (key, value) in by_name.chain(wanted.iter().filter(|(key, _)| *key != HOSTNAME)) {
-        let at = pointer::join(&selector, key);
-        let narrower: Vec<&Value> =
-            fitting.iter().copied().filter(|node| labels(node).get(key) == Some(value)).collect();
-        if narrower.is_empty() {
+
+    /// Removes labels from a pod's `nodeSelector` until it selects a node. Returns the nodes that
+    /// it then selects.
+    fn relax_node_selector(
+        &mut self,
+        object: &mut Object,
+        spec: &str,
+        usable_nodes: &[&'n Value],
+    ) -> Vec<&'n Value> {
+        let selector_pointer = format!("{spec}/nodeSelector");
+        let wanted = map(&object.json, &selector_pointer).clone();
+
+        // Tainted nodes count here: a pod that selects one may also tolerate its taint.
+        let selected: Vec<&Value> =
+            self.all_nodes.iter().filter(|node| selector::holds(&wanted, labels(node))).collect();
+        if !selected.is_empty() {
+            return selected;
+        }
+
+        // The host name goes first, because the other labels may belong to another node.
+        let host_name = wanted.iter().filter(|(key, _)| *key == HOSTNAME);
+        let other_labels = wanted.iter().filter(|(key, _)| *key != HOSTNAME);
+
+        let mut candidates = usable_nodes.to_vec();
+        for (key, value) in host_name.chain(other_labels) {
+            let has_label = |node: &&Value| labels(node).get(key) == Some(value);
+            if candidates.iter().any(has_label) {
+                candidates.retain(has_label);
+                continue;
+            }
+
+            let at = pointer::join(&selector_pointer, key);
             let label = format!("{key}={}", value.as_str().unwrap_or_default());
-            changed.labels.entry(label).or_default().push(object.place_of(&at));
+            self.removed_labels.entry(label).or_default().push(object.place_of(&at));
             pointer::remove(&mut object.json, &at);
-        } else {
-            fitting = narrower;
+        }
+        candidates
+    }
+
+    /// Removes conditions from the node affinity at `affinity` until it selects one of `nodes`. An
+    /// affinity selects a node if any of its terms matches.
+    fn relax_affinity(&mut self, object: &mut Object, affinity: &str, nodes: &[&Value]) {
+        let terms: Vec<(String, Value)> = object
+            .items_at(&format!("{affinity}/nodeSelectorTerms"))
+            .map(|(at, term)| (at, term.clone()))
+            .collect();
+        if terms.is_empty() {
+            return;
+        }
+
+        let is_selected = |node: &Value| terms.iter().any(|(_, term)| term_matches(term, node));
+        if nodes.iter().copied().any(is_selected) {
+            return;
+        }
+        if object.kind() == "PersistentVolume" && self.all_nodes.iter().any(is_selected) {
+            return;
+        }
+
+        let mut has_empty_term = false;
+        for (at, mut term) in terms {
+            let kept = self.satisfiable_conditions(object, &at, &term, nodes);
+            has_empty_term |= kept.is_empty() && list(&term, "/matchFields").is_empty();
+            term["matchExpressions"] = kept.into();
+            pointer::set(&mut object.json, &at, term);
+
+            // The remaining conditions have moved, so their recorded locations no longer apply.
+            let prefix = format!("{at}/matchExpressions/");
+            object.places.retain(|field, _| !field.starts_with(&prefix));
+        }
+
+        // A term without conditions would select no node instead of every node.
+        if has_empty_term {
+            pointer::remove(&mut object.json, affinity);
         }
     }
-    fitting
-}
 
-/// Makes a node selector (`nodeSelectorTerms`, one of which must hold) choose some of these nodes.
-fn affinity(object: &mut Object, at: &str, nodes: &[&Value], all: &[Value], changed: &mut Changed) {
-    let terms = format!("{at}/nodeSelectorTerms");
-    let given: Vec<(String, Value)> =
-        object.items_at(&terms).map(|(at, term)| (at, term.clone())).collect();
-    let holds = |term: &Value, node: &Value| {
-        let by_name =
-            Map::from_iter([("metadata.name".to_owned(), node["metadata"]["name"].clone())]);
-        list(term, "/matchExpressions")
-            .iter()
-            .all(|condition| selector::meets(condition, labels(node)))
-            && list(term, "/matchFields")
-                .iter()
-                .all(|condition| selector::meets(condition, &by_name))
-    };
-    // Where `nodeSelector` chose a node that bears a taint, its pods may bear it too.
-    let chosen = |node: &&Value| given.iter().any(|(_, term)| holds(term, node));
-    if given.is_empty()
-        || nodes.iter().any(chosen)
-        || (object.kind() == "PersistentVolume" && all.iter().any(|node| chosen(&node)))
-    {
-        return;
-    }
-    let mut empty = false;
-    for (at, mut term) in given {
-        let mut fitting = nodes.to_vec();
+    /// Returns the `matchExpressions` of a term that one of the nodes meets together, and records
+    /// the others as removed. Earlier conditions take precedence. `at` points to the term.
+    fn satisfiable_conditions(
+        &mut self,
+        object: &Object,
+        at: &str,
+        term: &Value,
+        nodes: &[&Value],
+    ) -> Vec<Value> {
+        let mut candidates = nodes.to_vec();
         let mut kept = Vec::new();
-        for (index, condition) in list(&term, "/matchExpressions").iter().enumerate() {
-            let narrower: Vec<&Value> = fitting
-                .iter()
-                .copied()
-                .filter(|node| selector::meets(condition, labels(node)))
-                .collect();
-            if narrower.is_empty() {
-                let place = object.place_of(&format!("{at}/matchExpressions/{index}"));
-                changed.labels.entry(label(condition)).or_default().push(place);
-            } else {
-                fitting = narrower;
+        for (index, condition) in list(term, "/matchExpressions").iter().enumerate() {
+            let meets_condition = |node: &&Value| selector::meets(condition, labels(node));
+            if candidates.iter().any(meets_condition) {
+                candidates.retain(meets_condition);
                 kept.push(condition.clone());
+            } else {
+                let place = object.place_of(&format!("{at}/matchExpressions/{index}"));
+                self.removed_labels.entry(format_condition(condition)).or_default().push(place);
             }
         }
-        empty |= kept.is_empty() && list(&term, "/matchFields").is_empty();
-        term["matchExpressions"] = kept.into();
-        pointer::set(&mut object.json, &at, term);
-        // The lines of what is left are no longer known one by one.
-        let below = format!("{at}/matchExpressions/");
-        object.places.retain(|pointer, _| !pointer.starts_with(&below));
+        kept
     }
-    if empty {
-        // A term without conditions would choose no node instead of any.
-        pointer::remove(&mut object.json, at);
+
+    /// Replaces each required topology key that no node has with the host name, so that each node
+    /// is a domain. Otherwise pod affinity and spread constraints would leave the pod unscheduled.
+    fn replace_topology_keys(&mut self, object: &mut Object, spec: &str) {
+        let affinity_terms = object.items_at(&format!("{spec}/affinity/podAffinity/{REQUIRED}"));
+        let spread_constraints = object
+            .items_at(&format!("{spec}/topologySpreadConstraints"))
+            .filter(|(_, constraint)| constraint["whenUnsatisfiable"] != "ScheduleAnyway");
+        let topology_keys: Vec<(String, String)> = affinity_terms
+            .chain(spread_constraints)
+            .map(|(at, term)| (format!("{at}/topologyKey"), text(term, "/topologyKey").to_owned()))
+            .collect();
+
+        for (at, key) in topology_keys {
+            if key.is_empty() || self.all_nodes.iter().any(|node| labels(node).contains_key(&key)) {
+                continue;
+            }
+            self.replaced_topology_keys.entry(key).or_default().push(object.place_of(&at));
+            pointer::set(&mut object.json, &at, json!(HOSTNAME));
+        }
     }
 }
 
-/// A condition as `kubectl` writes it: `disk=ssd`, `zone in (a, b)`.
-fn label(condition: &Value) -> String {
+/// Whether a node meets all conditions of a node selector term.
+fn term_matches(term: &Value, node: &Value) -> bool {
+    let fields = Map::from_iter([("metadata.name".to_owned(), node["metadata"]["name"].clone())]);
+    let labels_match = list(term, "/matchExpressions")
+        .iter()
+        .all(|condition| selector::meets(condition, labels(node)));
+    labels_match
+        && list(term, "/matchFields").iter().all(|condition| selector::meets(condition, &fields))
+}
+
+/// Formats a condition as `kubectl` does: `disk=ssd`, `zone in (a, b)`.
+fn format_condition(condition: &Value) -> String {
     let key = text(condition, "/key");
     let values: Vec<&str> = list(condition, "/values").iter().filter_map(Value::as_str).collect();
     match (text(condition, "/operator"), values.as_slice()) {
         ("In", [only]) => format!("{key}={only}"),
         (_, []) => key.to_owned(),
         (operator, values) => format!("{key} {} ({})", operator.to_lowercase(), values.join(", ")),
-    }
-}
-
-/// Pods that must be near others, or spread, by a label that no node has would find no place: then
-/// each node is a domain.
-fn domains(object: &mut Object, spec: &str, all: &[Value], changed: &mut Changed) {
-    let near = object.items_at(&format!("{spec}/affinity/podAffinity/{REQUIRED}"));
-    let spread = object.items_at(&format!("{spec}/topologySpreadConstraints"));
-    let spread =
-        spread.filter(|(_, constraint)| constraint["whenUnsatisfiable"] != "ScheduleAnyway");
-    let is_unknown = |key: &str| !all.iter().any(|node| labels(node).contains_key(key));
-    let unknown: Vec<(String, String)> = near
-        .chain(spread)
-        .map(|(at, term)| (format!("{at}/topologyKey"), text(term, "/topologyKey").to_owned()))
-        .filter(|(_, key)| !key.is_empty() && is_unknown(key))
-        .collect();
-    for (at, key) in unknown {
-        changed.domains.entry(key).or_default().push(object.place_of(&at));
-        pointer::set(&mut object.json, &at, json!(HOSTNAME));
     }
 }

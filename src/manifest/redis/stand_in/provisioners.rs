@@ -1,92 +1,153 @@
-//! What volumes of a storage class are, by the provisioner that makes them or, where no file names
-//! it, by the name that clouds give the class.
+//! Guesses how the volumes of a storage class behave. The provisioner decides. If no file names
+//! the provisioner, the names that clouds give their classes do.
+
+use Storage::{Disk, Network, Node};
 
 /// How a volume behaves when its pod moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Storage {
-    /// A disk of its own, owned by root, which follows its pod to any node.
+    /// A block device, owned by root, which follows its pod to any node.
     Disk,
-    /// Files that pods on any node use at the same time.
+    /// A network file system, which pods on any node can use at the same time.
     Network,
-    /// A directory of one node.
+    /// A directory on one node.
     Node,
 }
 
-use Storage::{Disk, Network, Node};
+/// A storage product, and the names by which it is recognized.
+struct KnownStorage {
+    storage: Storage,
+    /// Parts of the names of its provisioners.
+    provisioners: &'static [&'static str],
+    /// Parts of the usual names of its classes. A class name is padded with hyphens before it is
+    /// searched, so `-gp2-` matches a whole word, and `-nfs` the beginning of a word.
+    class_names: &'static [&'static str],
+}
 
-/// Parts of provisioners' names and of the names of their classes. A class's name is padded with
-/// hyphens before it is searched: `-gp2-` is a whole word of it, `-nfs` the beginning of one. The
-/// first row that fits counts.
-const KNOWN: &[(Storage, &[&str], &[&str])] = &[
-    // `managed-nfs-storage` is no managed disk.
-    (Network, &["nfs"], &["-nfs"]),
-    (Network, &["efs.csi.aws.com", "fsx.csi.aws.com"], &["-efs", "-fsx"]),
-    (Network, &["filestore.csi.storage.gke.io"], &["-filestore", "-rwx-"]),
-    (Network, &["file.csi.azure.com", "kubernetes.io/azure-file"], &["-azurefile"]),
-    (Network, &["cephfs.csi.ceph.com", "kubernetes.io/glusterfs"], &["-cephfs", "-glusterfs"]),
-    (
-        Disk,
-        &["ebs.csi.aws.com", "ebs.csi.eks.amazonaws.com", "kubernetes.io/aws-ebs"],
-        &["-gp2-", "-gp3-", "-io1-", "-io2-", "-st1-", "-sc1-", "-ebs-"],
-    ),
-    (
-        Disk,
-        &["pd.csi.storage.gke.io", "kubernetes.io/gce-pd"],
-        &["-standard-rwo-", "-premium-rwo-", "-pd-", "-hyperdisk-"],
-    ),
-    (
-        Disk,
-        &["disk.csi.azure.com", "kubernetes.io/azure-disk"],
-        &["-managed-csi-", "-managed-premium-", "-managed-standard-", "-azuredisk-"],
-    ),
-    (Disk, &["dobs.csi.digitalocean.com"], &["-do-block-storage-"]),
-    (Disk, &["linodebs.csi.linode.com"], &["-linode-block-storage-"]),
-    (Disk, &["csi.hetzner.cloud"], &["-hcloud-"]),
-    (Disk, &["block.csi.vultr.com"], &["-vultr-block-storage-"]),
-    (Disk, &["csi.scaleway.com"], &["-scw-"]),
-    (Disk, &["blockvolume.csi.oraclecloud.com"], &["-oci-bv-"]),
-    (Disk, &["cinder.csi.openstack.org", "kubernetes.io/cinder"], &["-cinder-"]),
-    (
-        Disk,
-        &["csi.vsphere.vmware.com", "kubernetes.io/vsphere-volume"],
-        &["-vsphere-", "-thin-csi-"],
-    ),
-    (Disk, &["driver.longhorn.io"], &["-longhorn-"]),
-    (Disk, &["rbd.csi.ceph.com", "kubernetes.io/rbd"], &["-ceph-block-", "-ceph-rbd-"]),
-    (
-        Node,
-        &[
+/// The first entry that matches counts.
+const KNOWN: &[KnownStorage] = &[
+    // This comes first, because `managed-nfs-storage` is not a managed disk.
+    KnownStorage { storage: Network, provisioners: &["nfs"], class_names: &["-nfs"] },
+    KnownStorage {
+        storage: Network,
+        provisioners: &["efs.csi.aws.com", "fsx.csi.aws.com"],
+        class_names: &["-efs", "-fsx"],
+    },
+    KnownStorage {
+        storage: Network,
+        provisioners: &["filestore.csi.storage.gke.io"],
+        class_names: &["-filestore", "-rwx-"],
+    },
+    KnownStorage {
+        storage: Network,
+        provisioners: &["file.csi.azure.com", "kubernetes.io/azure-file"],
+        class_names: &["-azurefile"],
+    },
+    KnownStorage {
+        storage: Network,
+        provisioners: &["cephfs.csi.ceph.com", "kubernetes.io/glusterfs"],
+        class_names: &["-cephfs", "-glusterfs"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["ebs.csi.aws.com", "ebs.csi.eks.amazonaws.com", "kubernetes.io/aws-ebs"],
+        class_names: &["-gp2-", "-gp3-", "-io1-", "-io2-", "-st1-", "-sc1-", "-ebs-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["pd.csi.storage.gke.io", "kubernetes.io/gce-pd"],
+        class_names: &["-standard-rwo-", "-premium-rwo-", "-pd-", "-hyperdisk-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["disk.csi.azure.com", "kubernetes.io/azure-disk"],
+        class_names: &["-managed-csi-", "-managed-premium-", "-managed-standard-", "-azuredisk-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["dobs.csi.digitalocean.com"],
+        class_names: &["-do-block-storage-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["linodebs.csi.linode.com"],
+        class_names: &["-linode-block-storage-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["csi.hetzner.cloud"],
+        class_names: &["-hcloud-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["block.csi.vultr.com"],
+        class_names: &["-vultr-block-storage-"],
+    },
+    KnownStorage { storage: Disk, provisioners: &["csi.scaleway.com"], class_names: &["-scw-"] },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["blockvolume.csi.oraclecloud.com"],
+        class_names: &["-oci-bv-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["cinder.csi.openstack.org", "kubernetes.io/cinder"],
+        class_names: &["-cinder-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["csi.vsphere.vmware.com", "kubernetes.io/vsphere-volume"],
+        class_names: &["-vsphere-", "-thin-csi-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["driver.longhorn.io"],
+        class_names: &["-longhorn-"],
+    },
+    KnownStorage {
+        storage: Disk,
+        provisioners: &["rbd.csi.ceph.com", "kubernetes.io/rbd"],
+        class_names: &["-ceph-block-", "-ceph-rbd-"],
+    },
+    KnownStorage {
+        storage: Node,
+        provisioners: &[
             "rancher.io/local-path",
             "hostpath",
             "openebs.io/local",
             "local.csi.openebs.io",
             "topolvm",
         ],
-        &["-local-path-", "-hostpath-"],
-    ),
+        class_names: &["-local-path-", "-hostpath-"],
+    },
 ];
 
-/// What volumes of this provisioner are; `None` where it is not known.
+/// Returns how the volumes of this provisioner behave, or `None` if it is not known.
 pub(super) fn of_provisioner(provisioner: &str) -> Option<Storage> {
     KNOWN
         .iter()
-        .find(|(_, parts, _)| parts.iter().any(|part| provisioner.contains(part)))
-        .map(|(storage, ..)| *storage)
+        .find(|known| known.provisioners.iter().any(|part| provisioner.contains(part)))
+        .map(|known| known.storage)
 }
 
-/// What volumes of a class of this name most likely are; `None` where the name gives no hint.
+/// Guesses from the name of a class how its volumes behave. Returns `None` if the name gives no
+/// hint.
 pub(super) fn of_class(name: &str) -> Option<Storage> {
     let padded = format!("-{}-", name.to_lowercase().replace(['.', '_'], "-"));
     KNOWN
         .iter()
-        .find(|(.., parts)| parts.iter().any(|part| padded.contains(part)))
-        .map(|(storage, ..)| *storage)
+        .find(|known| known.class_names.iter().any(|part| padded.contains(part)))
+        .map(|known| known.storage)
 }
 
-/// Whether the volumes of a class are disks with a file system of their own, by its provisioner or
-/// else by its name.
+/// Whether the volumes of a class are disks with a file system of their own. The name of the class
+/// counts only if no provisioner is given.
 pub(crate) fn gives_disks(class: &str, provisioner: Option<&str>) -> bool {
-    provisioner.map_or_else(|| of_class(class), of_provisioner) == Some(Disk)
+    let storage = match provisioner {
+        Some(provisioner) => of_provisioner(provisioner),
+        None => of_class(class),
+    };
+    storage == Some(Disk)
 }
 
 #[cfg(test)]

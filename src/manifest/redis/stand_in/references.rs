@@ -1,4 +1,5 @@
-//! What the containers of a workload take from other objects, and whether the files supply it.
+//! Finds the references from a workload to Secrets, ConfigMaps and claims, and checks whether the
+//! manifests satisfy them.
 
 use super::{key, makers::Maker, words};
 use crate::{
@@ -11,73 +12,81 @@ use crate::{
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Something that a container takes from another object and cannot do without.
+/// The ways in which a volume or a projected source names an object: the kind of the object, the
+/// field of the source, and the field in it that holds the name.
+const VOLUME_SOURCES: [(&str, &str, &str); 3] = [
+    ("Secret", "secret", "secretName"),
+    ("Secret", "secret", "name"),
+    ("ConfigMap", "configMap", "name"),
+];
+
+/// A reference from a workload to an object, or to one of its entries, that is not optional.
 #[derive(Clone)]
 pub(crate) struct Reference {
     pub(crate) to: ObjectKey,
-    /// The entry; `None` where it takes whatever there is.
+    /// `None` for a reference to the whole object.
     pub(crate) entry: Option<String>,
-    /// The variable that the entry's value goes into; empty for a file.
+    /// The variable that gets the entry's value. Empty for a file.
     pub(crate) variable: String,
     pub(crate) place: Place,
 }
 
 impl Reference {
-    /// Those to Secrets and ConfigMaps. If a container takes the whole of one that is in no file,
-    /// its entries are guessed.
+    /// Returns the references to Secrets and ConfigMaps. If a container takes a whole object that
+    /// is in no file, the entries that it needs are guessed.
     pub(crate) fn all_of(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Self> {
-        let mut found = Vec::new();
+        let mut references = Vec::new();
         for container in workload.containers() {
-            variables(set, &container, &mut found);
+            references.extend(env_references(&container));
+            references.extend(env_from_references(set, &container));
         }
-        for Mounted { whole, volume, items } in mounted(workload) {
-            found.extend(items.iter().map(|item| whole.with_entry(text(item, "/key"))));
-            if items.is_empty() {
-                found.push(whole.clone());
-                if set.get(&whole.to).is_none() {
-                    found.extend(
-                        files(set, workload, text(volume, "/name"))
-                            .iter()
-                            .map(|entry| whole.with_entry(entry)),
-                    );
+
+        for MountedSource { whole, volume, items } in mounted_sources(workload) {
+            if !items.is_empty() {
+                references.extend(items.iter().map(|item| whole.with_entry(text(item, "/key"))));
+                continue;
+            }
+
+            references.push(whole.clone());
+            if set.get(&whole.to).is_none() {
+                let files = expected_files(set, workload, text(volume, "/name"));
+                references.extend(files.iter().map(|file| whole.with_entry(file)));
+            }
+        }
+        references
+    }
+
+    /// Returns the references to entries that are mounted with `subPath`. If such an entry is
+    /// missing, the kubelet mounts an empty folder instead.
+    pub(crate) fn by_sub_path(workload: &Workload<'_>) -> Vec<Self> {
+        let mut references = Vec::new();
+        for MountedSource { whole, volume, items } in mounted_sources(workload) {
+            if !items.is_empty() || !volume["projected"].is_null() {
+                continue;
+            }
+
+            let mounts =
+                workload.containers().flat_map(|container| list(container.json, "/volumeMounts"));
+            for mount in mounts {
+                let sub_path = text(mount, "/subPath");
+                if mount["name"] == volume["name"] && is_entry_name(sub_path) {
+                    references.push(whole.with_entry(sub_path));
                 }
             }
         }
-        found
+        references
     }
 
-    /// The entries that are mounted by `subPath`. The kubelet mounts an empty folder for one that
-    /// is missing.
-    pub(crate) fn by_sub_path(workload: &Workload<'_>) -> Vec<Self> {
-        let mut found = Vec::new();
-        for Mounted { whole, volume, items } in mounted(workload) {
-            if items.is_empty() && volume["projected"].is_null() {
-                let mounts = workload
-                    .containers()
-                    .flat_map(|container| list(container.json, "/volumeMounts"));
-                let paths = mounts
-                    .filter(|mount| mount["name"] == volume["name"])
-                    .map(|mount| text(mount, "/subPath"));
-                found.extend(
-                    paths.filter(|path| is_entry_name(path)).map(|path| whole.with_entry(path)),
-                );
-            }
-        }
-        found
-    }
-
+    /// Returns the references to PersistentVolumeClaims.
     pub(crate) fn claims(workload: &Workload<'_>) -> Vec<Self> {
-        let pointers =
-            volumes(workload).map(|(at, _)| format!("{at}/persistentVolumeClaim/claimName"));
-        pointers
-            .filter_map(|pointer| {
-                Self::named_at(workload.object, "PersistentVolumeClaim", &pointer)
-            })
+        volumes(workload)
+            .map(|(at, _)| format!("{at}/persistentVolumeClaim/claimName"))
+            .filter_map(|at| Self::named_at(workload.object, "PersistentVolumeClaim", &at))
             .collect()
     }
 
-    /// Whether the files supply it, themselves or through an operator. `None` if they say nothing
-    /// about the object.
+    /// Whether the manifests satisfy this reference, directly or through an operator. Returns
+    /// `None` if they say nothing about the object.
     pub(crate) fn is_met(
         &self,
         set: &Index<'_>,
@@ -94,6 +103,8 @@ impl Reference {
         }
     }
 
+    /// Returns the reference to the whole object that `owner` names at `pointer`, or `None` if that
+    /// field is not set.
     fn named_at(owner: &Object, kind: &str, pointer: &str) -> Option<Self> {
         let to = key(kind, owner.namespace(), owner.str_at(pointer)?);
         Some(Self { to, entry: None, variable: String::new(), place: owner.place_of(pointer) })
@@ -102,133 +113,6 @@ impl Reference {
     fn with_entry(&self, entry: &str) -> Self {
         Self { entry: Some(entry.to_owned()), ..self.clone() }
     }
-}
-
-/// A Secret or ConfigMap in a volume.
-struct Mounted<'s> {
-    whole: Reference,
-    volume: &'s Value,
-    items: &'s [Value],
-}
-
-/// With their pointers. A claim template replaces a volume of its name.
-fn volumes<'s>(workload: &Workload<'s>) -> impl Iterator<Item = (String, &'s Value)> {
-    let all = workload.object.items_at(&format!("{}/volumes", workload.pod_spec()));
-    all.filter(|(_, volume)| workload.claim_template(text(volume, "/name")).is_none())
-}
-
-fn mounted<'s>(workload: &Workload<'s>) -> Vec<Mounted<'s>> {
-    const SOURCES: [(&str, &str, &str); 3] = [
-        ("Secret", "secret", "secretName"),
-        ("Secret", "secret", "name"),
-        ("ConfigMap", "configMap", "name"),
-    ];
-    let mut found = Vec::new();
-    for (at, volume) in volumes(workload) {
-        let projected = workload.object.items_at(&format!("{at}/projected/sources"));
-        for (at, holder) in std::iter::once((at, volume)).chain(projected) {
-            for (kind, field, name) in SOURCES {
-                let Some(source) = holder.get(field).filter(|source| source["optional"] != true)
-                else {
-                    continue;
-                };
-                let whole =
-                    Reference::named_at(workload.object, kind, &format!("{at}/{field}/{name}"));
-                found.extend(whole.map(|whole| Mounted {
-                    whole,
-                    volume,
-                    items: list(source, "/items"),
-                }));
-            }
-        }
-    }
-    found
-}
-
-fn is_entry_name(path: &str) -> bool {
-    !path.is_empty() && !path.contains('/')
-}
-
-/// `env` and `envFrom`.
-fn variables(set: &Index<'_>, container: &Container<'_>, found: &mut Vec<Reference>) {
-    let object = container.workload.object;
-    for (at, variable) in container.items("env") {
-        for (kind, field) in [("Secret", "secretKeyRef"), ("ConfigMap", "configMapKeyRef")] {
-            let source = &variable["valueFrom"][field];
-            if let (Some(name), Some(entry), false) =
-                (source["name"].as_str(), source["key"].as_str(), source["optional"] == true)
-            {
-                found.push(Reference {
-                    to: key(kind, object.namespace(), name),
-                    entry: Some(entry.to_owned()),
-                    variable: text(variable, "/name").to_owned(),
-                    place: object.place_of(&format!("{at}/valueFrom/{field}/name")),
-                });
-            }
-        }
-    }
-    let mut wholes: Vec<(Reference, String)> = Vec::new();
-    for (at, source) in container.items("envFrom") {
-        for (kind, field) in [("Secret", "secretRef"), ("ConfigMap", "configMapRef")] {
-            let Some(name) =
-                source[field]["name"].as_str().filter(|_| source[field]["optional"] != true)
-            else {
-                continue;
-            };
-            let place = object.place_of(&format!("{at}/{field}/name"));
-            let to = key(kind, object.namespace(), name);
-            wholes.push((
-                Reference { to, entry: None, variable: String::new(), place },
-                text(source, "/prefix").to_owned(),
-            ));
-        }
-    }
-    let (missing, there): (Vec<_>, Vec<_>) =
-        wholes.into_iter().partition(|(whole, _)| set.get(&whole.to).is_none());
-    if !missing.is_empty() {
-        let is_defined = |name: &str| {
-            container.items("env").any(|(_, variable)| variable["name"] == name)
-                || there.iter().any(|(whole, prefix)| {
-                    name.strip_prefix(prefix.as_str()).is_some_and(|entry| {
-                        set.get(&whole.to).is_some_and(|source| source.has_entry(entry))
-                    })
-                })
-        };
-        let mut names = words::variables(&texts(set, container));
-        // Bitnami's scripts, which are in the image, refuse to start without it.
-        if container.image().repository.starts_with("bitnami")
-            && !is_defined("ALLOW_EMPTY_PASSWORD")
-        {
-            names.insert(
-                if container.image().base().contains("valkey") {
-                    "VALKEY_PASSWORD"
-                } else {
-                    "REDIS_PASSWORD"
-                }
-                .to_owned(),
-            );
-        }
-        for name in names.into_iter().filter(|name| !is_defined(name)) {
-            let is_secret = mentions(&name, ANY);
-            let fits = |(whole, prefix): &&(Reference, String)| {
-                name.starts_with(prefix.as_str()) && (whole.to.kind == "Secret") == is_secret
-            };
-            let source = missing
-                .iter()
-                .find(fits)
-                .or_else(|| missing.iter().find(|(_, prefix)| name.starts_with(prefix.as_str())));
-            if let Some((whole, prefix)) = source {
-                let (to, place) = (whole.to.clone(), whole.place.clone());
-                found.push(Reference {
-                    to,
-                    entry: Some(name[prefix.len()..].to_owned()),
-                    variable: name.clone(),
-                    place,
-                });
-            }
-        }
-    }
-    found.extend(missing.into_iter().chain(there).map(|(whole, _)| whole));
 }
 
 impl Object {
@@ -240,40 +124,198 @@ impl Object {
     }
 }
 
-/// The files of a volume that its containers expect: by `subPath`, or because their words name
-/// them.
-fn files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for container in workload.containers() {
-        for (_, mount) in
-            container.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume)
-        {
-            if has(mount, "/subPath") {
-                found.push(text(mount, "/subPath").trim_matches('/').to_owned());
-            } else {
-                found.extend(words::files(&texts(set, &container), text(mount, "/mountPath")));
+/// A Secret or ConfigMap in a volume.
+struct MountedSource<'s> {
+    /// The reference to the whole object.
+    whole: Reference,
+    volume: &'s Value,
+    /// The entries that the volume selects. Empty if it has all of them.
+    items: &'s [Value],
+}
+
+/// Returns the volumes of a pod with their JSON pointers, except those that a claim template of the
+/// same name replaces.
+fn volumes<'s>(workload: &Workload<'s>) -> impl Iterator<Item = (String, &'s Value)> {
+    let declared = workload.object.items_at(&format!("{}/volumes", workload.pod_spec()));
+    declared.filter(|(_, volume)| workload.claim_template(text(volume, "/name")).is_none())
+}
+
+fn mounted_sources<'s>(workload: &Workload<'s>) -> Vec<MountedSource<'s>> {
+    let mut sources = Vec::new();
+    for (at, volume) in volumes(workload) {
+        let projected = workload.object.items_at(&format!("{at}/projected/sources"));
+        for (at, holder) in std::iter::once((at, volume)).chain(projected) {
+            for (kind, field, name) in VOLUME_SOURCES {
+                let Some(source) = holder.get(field) else { continue };
+                if is_optional(source) {
+                    continue;
+                }
+
+                let name_pointer = format!("{at}/{field}/{name}");
+                if let Some(whole) = Reference::named_at(workload.object, kind, &name_pointer) {
+                    sources.push(MountedSource { whole, volume, items: list(source, "/items") });
+                }
             }
         }
     }
-    found.retain(|name| is_entry_name(name));
-    found
+    sources
 }
 
-/// Every text that a container is given: its own fields, and the files of ConfigMaps in its
-/// volumes.
-fn texts<'d>(set: &Index<'d>, container: &Container<'d>) -> Vec<&'d str> {
-    let mut found = Vec::new();
-    every_text(container.json, &mut found);
+fn is_optional(source: &Value) -> bool {
+    source["optional"] == true
+}
+
+fn is_entry_name(path: &str) -> bool {
+    !path.is_empty() && !path.contains('/')
+}
+
+/// Returns the references in a container's `env`.
+fn env_references(container: &Container<'_>) -> Vec<Reference> {
     let object = container.workload.object;
+
+    let mut references = Vec::new();
+    for (at, variable) in container.items("env") {
+        for (kind, field) in [("Secret", "secretKeyRef"), ("ConfigMap", "configMapKeyRef")] {
+            let source = &variable["valueFrom"][field];
+            if !is_optional(source)
+                && let Some(name) = source["name"].as_str()
+                && let Some(entry) = source["key"].as_str()
+            {
+                references.push(Reference {
+                    to: key(kind, object.namespace(), name),
+                    entry: Some(entry.to_owned()),
+                    variable: text(variable, "/name").to_owned(),
+                    place: object.place_of(&format!("{at}/valueFrom/{field}/name")),
+                });
+            }
+        }
+    }
+    references
+}
+
+/// An item of `envFrom`, which imports all entries of a Secret or ConfigMap as variables.
+struct EnvImport {
+    /// The reference to the whole object.
+    whole: Reference,
+    /// It is put before each entry to form the name of the variable.
+    prefix: String,
+}
+
+impl EnvImport {
+    /// Whether the imported object is in the set and defines this variable.
+    fn defines(&self, set: &Index<'_>, variable: &str) -> bool {
+        let Some(entry) = variable.strip_prefix(self.prefix.as_str()) else { return false };
+        set.get(&self.whole.to).is_some_and(|source| source.has_entry(entry))
+    }
+}
+
+/// Returns the references in a container's `envFrom`. Before them come the guessed entries of the
+/// objects that are in no file.
+fn env_from_references(set: &Index<'_>, container: &Container<'_>) -> Vec<Reference> {
+    let (missing, present): (Vec<EnvImport>, Vec<EnvImport>) =
+        env_imports(container).into_iter().partition(|import| set.get(&import.whole.to).is_none());
+
+    let mut references = Vec::new();
+    if !missing.is_empty() {
+        let variables = undefined_variables(set, container, &present);
+        references.extend(variables.into_iter().filter_map(|name| guess_source(name, &missing)));
+    }
+    references.extend(missing.into_iter().chain(present).map(|import| import.whole));
+    references
+}
+
+fn env_imports(container: &Container<'_>) -> Vec<EnvImport> {
+    let object = container.workload.object;
+
+    let mut imports = Vec::new();
+    for (at, source) in container.items("envFrom") {
+        for (kind, field) in [("Secret", "secretRef"), ("ConfigMap", "configMapRef")] {
+            let Some(name) = source[field]["name"].as_str() else { continue };
+            if is_optional(&source[field]) {
+                continue;
+            }
+
+            let whole = Reference {
+                to: key(kind, object.namespace(), name),
+                entry: None,
+                variable: String::new(),
+                place: object.place_of(&format!("{at}/{field}/name")),
+            };
+            imports.push(EnvImport { whole, prefix: text(source, "/prefix").to_owned() });
+        }
+    }
+    imports
+}
+
+/// Returns the variables that a container uses, but that neither `env` nor these imports define.
+fn undefined_variables(
+    set: &Index<'_>,
+    container: &Container<'_>,
+    imports: &[EnvImport],
+) -> Vec<String> {
+    let is_defined = |name: &str| {
+        container.items("env").any(|(_, variable)| variable["name"] == name)
+            || imports.iter().any(|import| import.defines(set, name))
+    };
+    let mut names = words::variables(&container_texts(set, container));
+
+    // Bitnami's scripts, which are in the image, refuse to start without a password.
+    let image = container.image();
+    if image.repository.starts_with("bitnami") && !is_defined("ALLOW_EMPTY_PASSWORD") {
+        let is_valkey = image.base().contains("valkey");
+        let password = if is_valkey { "VALKEY_PASSWORD" } else { "REDIS_PASSWORD" };
+        names.insert(password.to_owned());
+    }
+
+    names.into_iter().filter(|name| !is_defined(name)).collect()
+}
+
+/// Guesses which of the imports should define a variable. A secret value preferably comes from a
+/// Secret, and any other from a ConfigMap. Returns `None` if no prefix fits.
+fn guess_source(variable: String, imports: &[EnvImport]) -> Option<Reference> {
+    let candidates: Vec<&EnvImport> =
+        imports.iter().filter(|import| variable.starts_with(import.prefix.as_str())).collect();
+    let preferred_kind = if mentions(&variable, ANY) { "Secret" } else { "ConfigMap" };
+    let preferred = candidates.iter().find(|import| import.whole.to.kind == preferred_kind);
+    let import = preferred.or(candidates.first())?;
+
+    let entry = variable[import.prefix.len()..].to_owned();
+    Some(Reference { entry: Some(entry), variable, ..import.whole.clone() })
+}
+
+/// Returns the files that the containers expect in a volume: those that they mount with `subPath`,
+/// and those that their command lines and scripts mention.
+fn expected_files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
+    let mut files = Vec::new();
+    for container in workload.containers() {
+        let mounts = container.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume);
+        for (_, mount) in mounts {
+            if has(mount, "/subPath") {
+                files.push(text(mount, "/subPath").trim_matches('/').to_owned());
+            } else {
+                let texts = container_texts(set, &container);
+                files.extend(words::files(&texts, text(mount, "/mountPath")));
+            }
+        }
+    }
+    files.retain(|name| is_entry_name(name));
+    files
+}
+
+/// Returns all strings in a container's fields, and the files of the ConfigMaps that it mounts.
+fn container_texts<'d>(set: &Index<'d>, container: &Container<'d>) -> Vec<&'d str> {
+    let mut texts = Vec::new();
+    every_text(container.json, &mut texts);
+
+    let namespace = container.workload.object.namespace();
     for (_, mount) in container.items("volumeMounts") {
         let Some((_, volume)) = container.workload.volume(text(mount, "/name")) else { continue };
         for source in std::iter::once(volume).chain(list(volume, "/projected/sources")) {
-            if let Some(scripts) =
-                set.get(&key("ConfigMap", object.namespace(), text(source, "/configMap/name")))
-            {
-                found.extend(map(&scripts.json, "/data").values().filter_map(Value::as_str));
+            let config_map_key = key("ConfigMap", namespace, text(source, "/configMap/name"));
+            if let Some(config_map) = set.get(&config_map_key) {
+                texts.extend(map(&config_map.json, "/data").values().filter_map(Value::as_str));
             }
         }
     }
-    found
+    texts
 }

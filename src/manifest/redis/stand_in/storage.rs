@@ -1,13 +1,15 @@
-//! Storage classes that no file describes or whose provisioner the cluster does not have, and
-//! claims that no file holds.
+//! Makes a set's claims provisionable on this cluster.
+//!
+//! It creates the claims and storage classes that are in no file. A class whose provisioner the
+//! cluster lacks gets the one that behaves most like it.
 
 use super::{
-    DISK, Draft, LOCAL_PATH, key,
+    DISK, Draft, LOCAL_PATH, Surroundings, key,
     provisioners::{self, Storage},
     spots,
 };
 use crate::manifest::{
-    Object, Place, Workload,
+    Object, ObjectKey, Place, Workload,
     object::{
         json::{has, list, text},
         pointer,
@@ -16,97 +18,114 @@ use crate::manifest::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The class of claims for several nodes at once, where the cluster's own class serves one.
+/// The class for claims that several nodes mount at once, if the cluster's own class cannot do
+/// that.
 pub(super) const NETWORK: &str = "network-storage";
 
-const DEFAULT: &str = "/metadata/annotations/storageclass.kubernetes.io~1is-default-class";
+/// The JSON pointer to the annotation that marks the default class.
+const IS_DEFAULT_CLASS: &str = "/metadata/annotations/storageclass.kubernetes.io~1is-default-class";
 
-/// What claims ask of a class.
+/// The claims that need one storage class.
 #[derive(Default)]
-struct Asked {
+struct ClassDemand {
     places: Vec<Place>,
-    /// One of them is for several nodes at once.
-    shared: bool,
+    /// Whether one of the claims is for several nodes at once.
+    is_multi_node: bool,
 }
 
-/// Makes the claims and classes that are in no file, and gives those in a file a provisioner that
-/// the cluster has.
-pub(super) fn complete(draft: &mut Draft<'_>) {
-    claims_in_no_file(draft);
-    let own = draft
-        .surroundings
-        .classes
-        .iter()
-        .find(|class| text(class, DEFAULT) == "true")
-        .or_else(|| draft.surroundings.classes.first());
-    for (name, asked) in asked(draft, own) {
-        if draft.surroundings.classes.iter().any(|class| text(class, "/metadata/name") == name)
-            && !draft.has("StorageClass", "", &name)
-        {
-            continue;
-        }
-        let places = spots(&asked.places);
-        let Some(index) = draft.index.get(&key("StorageClass", "", &name)).copied() else {
-            if name != NETWORK
-                && asked
-                    .places
-                    .first()
-                    .is_some_and(|place| draft.is_typing_error("StorageClass", "", &name, place))
-            {
-                continue;
-            }
-            let storage = if asked.shared {
-                Storage::Network
-            } else {
-                provisioners::of_class(&name).unwrap_or(Storage::Node)
-            };
-            let mut class = json!({ "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": name } });
-            let behaviour = provide(&mut class, storage, draft.surroundings.has_disks, own);
-            if name != NETWORK {
-                draft.remark(format!("StorageClass {name} is in no file ({places}): {behaviour}"));
-            }
-            draft.make(class, asked.places.first().cloned().unwrap_or_default());
-            continue;
-        };
-        let class = &mut draft.set.objects[index];
-        let provisioner = text(&class.json, "/provisioner").to_owned();
-        let is_here = |class: &Value| text(class, "/provisioner") == provisioner;
-        if provisioner == DISK || draft.surroundings.classes.iter().any(is_here) {
-            continue;
-        }
-        let known = provisioners::of_provisioner(&provisioner);
-        let storage = if asked.shared { Storage::Network } else { known.unwrap_or(Storage::Node) };
-        let behaviour = provide(&mut class.json, storage, draft.surroundings.has_disks, own);
-        let doubt = if known.is_some() { "this cluster does not have" } else { "is not known" };
-        let at = spots([&class.place_of("/provisioner")]);
-        draft.remark(format!(
-            "StorageClass {name} has the provisioner {provisioner} ({at}), which {doubt}: \
-             {behaviour}"
-        ));
+impl ClassDemand {
+    /// Returns the storage for these claims, given what the class is known or guessed to provide.
+    fn storage(&self, original: Option<Storage>) -> Storage {
+        if self.is_multi_node { Storage::Network } else { original.unwrap_or(Storage::Node) }
     }
 }
 
-/// Gives a class a provisioner of this cluster, and says how its volumes behave.
-fn provide(class: &mut Value, storage: Storage, has_disks: bool, own: Option<&Value>) -> String {
+/// Creates the claims and classes that are in no file, and gives the classes in the files a
+/// provisioner that the cluster has.
+pub(super) fn complete(draft: &mut Draft<'_>) {
+    create_missing_claims(draft);
+
+    for (name, demand) in adapt_claims(draft) {
+        if let Some(position) = draft.index.get(&key("StorageClass", "", &name)).copied() {
+            adapt_class(draft, position, &name, &demand);
+        } else if live_class(draft.surroundings, &name).is_none() {
+            create_class(draft, &name, &demand);
+        }
+    }
+}
+
+/// Returns the cluster's class of this name.
+fn live_class<'a>(cluster: &Surroundings<'a>, name: &str) -> Option<&'a Value> {
+    cluster.classes.iter().find(|class| text(class, "/metadata/name") == name)
+}
+
+/// Returns the cluster's default class, or else its first class.
+fn default_class<'a>(cluster: &Surroundings<'a>) -> Option<&'a Value> {
+    let marked = cluster.classes.iter().find(|class| text(class, IS_DEFAULT_CLASS) == "true");
+    marked.or(cluster.classes.first())
+}
+
+fn is_local_path(class: &Value) -> bool {
+    text(class, "/provisioner") == LOCAL_PATH
+}
+
+/// Creates a class that neither the files nor the cluster have.
+fn create_class(draft: &mut Draft<'_>, name: &str, demand: &ClassDemand) {
+    // No user wrote this name, and its use has been remarked on already.
+    let is_own_stand_in = name == NETWORK;
+    if !is_own_stand_in
+        && let Some(place) = demand.places.first()
+        && draft.is_typing_error("StorageClass", "", name, place)
+    {
+        return;
+    }
+
+    let mut class = json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": { "name": name },
+    });
+    let storage = demand.storage(provisioners::of_class(name));
+    let behaviour = set_provisioner(&mut class, storage, draft.surroundings);
+    if !is_own_stand_in {
+        let places = spots(&demand.places);
+        draft.remark(format!("StorageClass {name} is in no file ({places}): {behaviour}"));
+    }
+    draft.make(class, demand.places.first().cloned().unwrap_or_default());
+}
+
+/// Replaces the provisioner of the class at this position in the set, unless the cluster has it.
+fn adapt_class(draft: &mut Draft<'_>, position: usize, name: &str, demand: &ClassDemand) {
+    let cluster = draft.surroundings;
+    let class = &mut draft.set.objects[position];
+    let provisioner = text(&class.json, "/provisioner").to_owned();
+    let is_available = provisioner == DISK
+        || cluster.classes.iter().any(|live| text(live, "/provisioner") == provisioner);
+    if is_available {
+        return;
+    }
+
+    let original = provisioners::of_provisioner(&provisioner);
+    let behaviour = set_provisioner(&mut class.json, demand.storage(original), cluster);
+
+    let doubt = if original.is_some() { "this cluster does not have" } else { "is not known" };
+    let at = spots([&class.place_of("/provisioner")]);
+    draft.remark(format!(
+        "StorageClass {name} has the provisioner {provisioner} ({at}), which {doubt}: {behaviour}"
+    ));
+}
+
+/// Gives a class a provisioner of this cluster. Returns a description of how its volumes behave.
+fn set_provisioner(class: &mut Value, storage: Storage, cluster: &Surroundings<'_>) -> String {
     for field in ["parameters", "mountOptions", "allowedTopologies"] {
         pointer::remove(class, &format!("/{field}"));
     }
     class["volumeBindingMode"] = "WaitForFirstConsumer".into();
-    if storage == Storage::Node || !has_disks {
-        let provisioner = own.map_or(LOCAL_PATH, |own| text(own, "/provisioner"));
-        class["provisioner"] = provisioner.into();
-        if let Some(parameters) =
-            own.and_then(|own| own.get("parameters")).filter(|parameters| !parameters.is_null())
-        {
-            class["parameters"] = parameters.clone();
-        }
-        return match provisioner {
-            LOCAL_PATH => {
-                "its volumes are directories here, as kind's are, and stay on their node".to_owned()
-            }
-            other => format!("its volumes are made by {other}, as the cluster's own are"),
-        };
+
+    if storage == Storage::Node || !cluster.has_disks {
+        return copy_provisioner(class, default_class(cluster));
     }
+
     class["provisioner"] = DISK.into();
     class["parameters"] = json!({ "shared": "true" });
     if class["allowVolumeExpansion"] == true {
@@ -120,13 +139,33 @@ fn provide(class: &mut Value, storage: Storage, has_disks: bool, own: Option<&Va
         .to_owned()
 }
 
-/// The specifications of claims in an object: its own, its templates', those of volumes that live
-/// with their pod.
-fn specs(object: &Object) -> Vec<String> {
+/// Gives a class the provisioner and parameters of `model`, or [`LOCAL_PATH`] if there is no model.
+/// Returns a description of how its volumes behave.
+fn copy_provisioner(class: &mut Value, model: Option<&Value>) -> String {
+    let provisioner = model.map_or(LOCAL_PATH, |model| text(model, "/provisioner"));
+    class["provisioner"] = provisioner.into();
+    if let Some(model) = model
+        && !model["parameters"].is_null()
+    {
+        class["parameters"] = model["parameters"].clone();
+    }
+
+    match provisioner {
+        LOCAL_PATH => {
+            "its volumes are directories here, as kind's are, and stay on their node".to_owned()
+        }
+        other => format!("its volumes are made by {other}, as the cluster's own are"),
+    }
+}
+
+/// Returns the JSON pointers to the claim specs in an object: that of a claim, those of claim
+/// templates, and those of ephemeral volumes.
+fn claim_specs(object: &Object) -> Vec<String> {
     if object.kind() == "PersistentVolumeClaim" {
         return vec!["/spec".to_owned()];
     }
     let Some(workload) = Workload::of(object) else { return Vec::new() };
+
     let templates =
         object.items_at("/spec/volumeClaimTemplates").map(|(at, _)| format!("{at}/spec"));
     let volumes = object.items_at(&format!("{}/volumes", workload.pod_spec()));
@@ -136,74 +175,24 @@ fn specs(object: &Object) -> Vec<String> {
     templates.chain(ephemeral).collect()
 }
 
-/// The classes that claims need, but for those whose volumes are in a file. Claims that no class of
-/// this cluster could serve are changed.
-fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> {
-    // A volume that is bound to its claim already serves no other.
-    let free =
-        draft.set.of_kind("PersistentVolume").filter(|volume| !has(&volume.json, "/spec/claimRef"));
-    let by_hand: BTreeSet<String> =
-        free.map(|volume| text(&volume.json, "/spec/storageClassName").to_owned()).collect();
-    let marked = draft
-        .set
-        .of_kind("StorageClass")
-        .find(|class| class.str_at(DEFAULT) == Some("true"))
-        .map(|class| class.name().to_owned());
-    let is_local = |class: &Value| text(class, "/provisioner") == LOCAL_PATH;
-    let mut asked: BTreeMap<String, Asked> = BTreeMap::new();
-    let mut unmade = Vec::new();
-    let mut narrowed = Vec::new();
+/// Changes the claims that no class of this cluster could serve, and returns the classes that the
+/// claims need, by name. A claim whose volume is in a file needs none.
+fn adapt_claims(draft: &mut Draft<'_>) -> BTreeMap<String, ClassDemand> {
+    let mut scan = ClaimScan::new(draft);
     for object in &mut draft.set.objects {
-        for spec in specs(object) {
-            let field = format!("{spec}/storageClassName");
-            let mut class = object.str_at(&field).map(ToOwned::to_owned);
-            if has(&object.json, &format!("{spec}/volumeName"))
-                || class.as_ref().is_some_and(|class| by_hand.contains(class))
-            {
-                continue;
-            }
-            if class.as_deref() == Some("") {
-                unmade.push(object.place_of(&field));
-                pointer::remove(&mut object.json, &field);
-                class = None;
-            }
-            let modes = format!("{spec}/accessModes");
-            let shared = list(&object.json, &modes)
-                .iter()
-                .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
-            let mut name = class.or_else(|| marked.clone());
-            let live = name.as_ref().map_or(own, |name| {
-                draft
-                    .surroundings
-                    .classes
-                    .iter()
-                    .find(|class| text(class, "/metadata/name") == name)
-            });
-            let mut place = object.place_of(&field);
-            if shared && !draft.surroundings.has_disks && own.is_some_and(is_local) {
-                narrowed.push(object.place_of(&modes));
-                pointer::set(&mut object.json, &modes, json!(["ReadWriteOnce"]));
-            } else if shared && live.is_some_and(is_local) {
-                place = object.place_of(&modes);
-                narrowed.push(place.clone());
-                pointer::set(&mut object.json, &field, NETWORK.into());
-                name = Some(NETWORK.to_owned());
-            }
-            if let Some(name) = name {
-                let entry = asked.entry(name).or_default();
-                entry.places.push(place);
-                entry.shared |= shared;
-            }
+        for spec in claim_specs(object) {
+            scan.adapt_claim(object, &spec, draft.surroundings);
         }
     }
-    if !unmade.is_empty() {
+
+    if !scan.empty_class_places.is_empty() {
         draft.remark(format!(
             "storageClassName \"\" ({}) asks for a volume that is in no file: the cluster makes \
              one",
-            spots(&unmade)
+            spots(&scan.empty_class_places)
         ));
     }
-    if !narrowed.is_empty() {
+    if !scan.multi_node_places.is_empty() {
         let instead = if draft.surroundings.has_disks {
             "network storage stands in for them"
         } else {
@@ -212,51 +201,151 @@ fn asked(draft: &mut Draft<'_>, own: Option<&Value>) -> BTreeMap<String, Asked> 
         draft.remark(format!(
             "accessModes ({}) ask for volumes on several nodes, which this cluster's own are not: \
              {instead}",
-            spots(&narrowed)
+            spots(&scan.multi_node_places)
         ));
     }
-    asked
+    scan.demands
 }
 
-/// Makes the claims that pods name and that no file holds.
-fn claims_in_no_file(draft: &mut Draft<'_>) {
-    let mut missing: BTreeMap<(String, String), Vec<Place>> = BTreeMap::new();
-    // A StatefulSet makes `data-redis-0` itself.
-    let mut made: BTreeSet<(String, String)> = BTreeSet::new();
-    for workload in draft.set.workloads() {
-        let object = workload.object;
-        for (_, template) in object.items_at("/spec/volumeClaimTemplates") {
-            made.insert((
-                object.namespace().to_owned(),
-                format!("{}-{}", text(template, "/metadata/name"), object.name()),
-            ));
-        }
-        for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
-            let name = text(volume, "/persistentVolumeClaim/claimName");
-            if !name.is_empty() && !draft.has("PersistentVolumeClaim", object.namespace(), name) {
-                let place = object.place_of(&format!("{at}/persistentVolumeClaim/claimName"));
-                missing
-                    .entry((object.namespace().to_owned(), name.to_owned()))
-                    .or_default()
-                    .push(place);
-            }
+/// The state of [`adapt_claims`] while it goes through the claims.
+struct ClaimScan {
+    /// The classes of the unbound PersistentVolumes in the files.
+    static_classes: BTreeSet<String>,
+    /// The class in the files that is marked as the default.
+    declared_default: Option<String>,
+    demands: BTreeMap<String, ClassDemand>,
+    /// Where `storageClassName: ""` was removed.
+    empty_class_places: Vec<Place>,
+    /// The access modes for several nodes that the cluster's own class cannot serve.
+    multi_node_places: Vec<Place>,
+}
+
+impl ClaimScan {
+    fn new(draft: &Draft<'_>) -> Self {
+        // A volume that is bound to its claim already serves no other.
+        let static_classes = draft
+            .set
+            .of_kind("PersistentVolume")
+            .filter(|volume| !has(&volume.json, "/spec/claimRef"))
+            .map(|volume| text(&volume.json, "/spec/storageClassName").to_owned())
+            .collect();
+        let declared_default = draft
+            .set
+            .of_kind("StorageClass")
+            .find(|class| class.str_at(IS_DEFAULT_CLASS) == Some("true"))
+            .map(|class| class.name().to_owned());
+
+        Self {
+            static_classes,
+            declared_default,
+            demands: BTreeMap::new(),
+            empty_class_places: Vec::new(),
+            multi_node_places: Vec::new(),
         }
     }
-    for ((namespace, name), places) in missing {
-        let is_made = name
-            .rsplit_once('-')
-            .is_some_and(|(set, _)| made.contains(&(namespace.clone(), set.to_owned())));
-        let Some(place) = places.first().filter(|_| !is_made) else { continue };
+
+    /// Adapts the claim spec at the JSON pointer `spec`, and records the class that it needs.
+    fn adapt_claim(&mut self, object: &mut Object, spec: &str, cluster: &Surroundings<'_>) {
+        let class_field = format!("{spec}/storageClassName");
+        let mut class = object.str_at(&class_field).map(ToOwned::to_owned);
+        let has_static_volume = has(&object.json, &format!("{spec}/volumeName"))
+            || class.as_ref().is_some_and(|class| self.static_classes.contains(class));
+        if has_static_volume {
+            return;
+        }
+
+        // An empty class forbids provisioning, and no volume in the files fits.
+        if class.as_deref() == Some("") {
+            self.empty_class_places.push(object.place_of(&class_field));
+            pointer::remove(&mut object.json, &class_field);
+            class = None;
+        }
+        let mut class = class.or_else(|| self.declared_default.clone());
+        let mut place = object.place_of(&class_field);
+
+        // A directory on one node cannot be mounted on several nodes.
+        let modes_field = format!("{spec}/accessModes");
+        let is_multi_node = list(&object.json, &modes_field)
+            .iter()
+            .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
+        if is_multi_node {
+            let cluster_default = default_class(cluster);
+            let serving_class = match &class {
+                Some(name) => live_class(cluster, name),
+                None => cluster_default,
+            };
+            if !cluster.has_disks && cluster_default.is_some_and(is_local_path) {
+                self.multi_node_places.push(object.place_of(&modes_field));
+                pointer::set(&mut object.json, &modes_field, json!(["ReadWriteOnce"]));
+            } else if serving_class.is_some_and(is_local_path) {
+                place = object.place_of(&modes_field);
+                self.multi_node_places.push(place.clone());
+                pointer::set(&mut object.json, &class_field, NETWORK.into());
+                class = Some(NETWORK.to_owned());
+            }
+        }
+
+        if let Some(name) = class {
+            let demand = self.demands.entry(name).or_default();
+            demand.places.push(place);
+            demand.is_multi_node |= is_multi_node;
+        }
+    }
+}
+
+/// Creates the claims that pods name and that are in no file.
+fn create_missing_claims(draft: &mut Draft<'_>) {
+    for (ObjectKey { namespace, name, .. }, places) in missing_claims(draft) {
+        let Some(place) = places.first() else { continue };
         if draft.is_typing_error("PersistentVolumeClaim", &namespace, &name, place) {
             continue;
         }
+
         let at = spots(&places);
         draft.remark(format!(
             "PersistentVolumeClaim {namespace}/{name} is in no file ({at}): made for this run \
              with the cluster's own class"
         ));
-        let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } });
-        let metadata = json!({ "name": name, "namespace": namespace });
-        draft.make(json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec }), place.clone());
+        let claim = json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": { "name": name, "namespace": namespace },
+            "spec": {
+                "accessModes": ["ReadWriteOnce"],
+                "resources": { "requests": { "storage": "1Gi" } },
+            },
+        });
+        draft.make(claim, place.clone());
     }
+}
+
+/// Returns the claims that pods name and that nothing creates, with the locations that name them.
+fn missing_claims(draft: &Draft<'_>) -> BTreeMap<ObjectKey, Vec<Place>> {
+    let mut missing: BTreeMap<ObjectKey, Vec<Place>> = BTreeMap::new();
+    // A StatefulSet creates claims such as `data-redis-0` itself. These are their namespaces and
+    // their names without the ordinal.
+    let mut templated: BTreeSet<(String, String)> = BTreeSet::new();
+
+    for workload in draft.set.workloads() {
+        let object = workload.object;
+        for (_, template) in object.items_at("/spec/volumeClaimTemplates") {
+            let stem = format!("{}-{}", text(template, "/metadata/name"), object.name());
+            templated.insert((object.namespace().to_owned(), stem));
+        }
+
+        for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
+            let name = text(volume, "/persistentVolumeClaim/claimName");
+            let claim = key("PersistentVolumeClaim", object.namespace(), name);
+            if !name.is_empty() && draft.get(&claim).is_none() {
+                let place = object.place_of(&format!("{at}/persistentVolumeClaim/claimName"));
+                missing.entry(claim).or_default().push(place);
+            }
+        }
+    }
+
+    missing.retain(|claim, _| match claim.name.rsplit_once('-') {
+        Some((stem, _)) => !templated.contains(&(claim.namespace.clone(), stem.to_owned())),
+        None => true,
+    });
+    missing
 }

@@ -1,5 +1,5 @@
-//! What stands in an entry that no file holds: the address of the set's own Redis where its name
-//! asks for one, else a random word.
+//! Invents the values of stand-in Secrets and ConfigMaps. An entry gets the address of the set's
+//! own Redis if its name asks for one, and otherwise a random word.
 
 use crate::{
     base::{
@@ -13,15 +13,25 @@ use std::{
     sync::LazyLock,
 };
 
-/// Differs from run to run; within one, the same entry has the same value in each scenario.
-static RUN: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+/// Differs from run to run. Within a run, an entry has the same value in every scenario.
+static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
-/// A random word for an entry.
-pub(super) fn word(of: &ObjectKey, entry: &str) -> String {
-    format!("r{:016x}{:016x}", RUN.hash_one((of, entry, 0)), RUN.hash_one((of, entry, 1)))
+/// The endings of entries that are mounted as config files or scripts.
+const FILE_ENDINGS: &[&str] =
+    &[".conf", ".acl", ".cfg", ".ini", ".yaml", ".yml", ".json", ".toml", ".properties", ".sh"];
+
+/// Words that name a use or a role of Redis, so that an address with such a name is that of Redis.
+const REDIS_USES: &[&str] =
+    &["CACHE", "QUEUE", "BROKER", "CELERY", "SIDEKIQ", "SESSION", "SENTINEL", "MASTER", "PRIMARY"];
+
+/// Returns the random word for an entry of this Secret or ConfigMap.
+pub(super) fn word(holder: &ObjectKey, entry: &str) -> String {
+    let first_half = HASHER.hash_one((holder, entry, 0));
+    let second_half = HASHER.hash_one((holder, entry, 1));
+    format!("r{first_half:016x}{second_half:016x}")
 }
 
-/// What an entry is to hold.
+/// The kind of value that an entry must hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// `redis://:password@redis:6379`.
@@ -32,54 +42,60 @@ pub(super) enum Meaning {
     Host,
     /// `6379`.
     Port,
-    /// A file of settings, which may be empty; a word in it would be an error.
+    /// A config file. It may be empty, but a random word in it would be an error.
     File,
     /// A password, or anything else.
     Word,
 }
 
-/// Other systems whose addresses are those of a Redis.
-const OURS: &[&str] =
-    &["CACHE", "QUEUE", "BROKER", "CELERY", "SIDEKIQ", "SESSION", "SENTINEL", "MASTER", "PRIMARY"];
-
-/// What an entry means, by its own name and that of the variable that it goes into.
+/// Guesses the kind of an entry's value from its name, and from the name of the variable that gets
+/// the value. `variable` is empty for a mounted file.
 pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
-    let files =
-        [".conf", ".acl", ".cfg", ".ini", ".yaml", ".yml", ".json", ".toml", ".properties", ".sh"];
-    if variable.is_empty() && files.iter().any(|end| entry.ends_with(end)) {
+    if variable.is_empty() && FILE_ENDINGS.iter().any(|ending| entry.ends_with(ending)) {
         return Meaning::File;
     }
-    let (mut found, mut others) = (Meaning::Word, Vec::new());
-    for word in words(entry).into_iter().chain(words(variable)).map(|word| word.to_uppercase()) {
-        let meaning = match word.as_str() {
-            "URL" | "URI" | "DSN" | "CONNECTION" | "CONNECTIONSTRING" => Meaning::Url,
-            "ENDPOINT" | "ADDR" | "ADDRESS" => Meaning::Endpoint,
-            "HOST" | "HOSTNAME" | "SERVER" => Meaning::Host,
-            "PORT" => Meaning::Port,
-            "STRING" | "NAME" => continue,
-            _ => {
-                others.push(word);
-                continue;
-            }
-        };
-        if found == Meaning::Word {
-            found = meaning;
+
+    // In `REDIS_URL`, `URL` gives the form of the address, and `REDIS` says whose address it is.
+    let mut form = None;
+    let mut other_words = Vec::new();
+    for name_word in words(entry).into_iter().chain(words(variable)) {
+        let name_word = name_word.to_uppercase();
+        match address_form(&name_word) {
+            Some(word_form) => form = form.or(Some(word_form)),
+            None if matches!(name_word.as_str(), "STRING" | "NAME") => {}
+            None => other_words.push(name_word),
         }
     }
-    let is_ours = others.is_empty()
-        || others
-            .iter()
-            .any(|word| products::is_redis(&word.to_lowercase()) || OURS.contains(&word.as_str()));
-    let of_logins = [
-        usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]),
-        vec!["user", "username"],
-    ]
-    .concat();
-    let is_secret = others.iter().any(|word| of_logins.contains(&word.to_lowercase().as_str()));
-    if is_ours && !is_secret { found } else { Meaning::Word }
+
+    let is_for_redis = other_words.is_empty() || other_words.iter().any(|word| means_redis(word));
+    match form {
+        Some(form) if is_for_redis && !has_credential_word(&other_words) => form,
+        _ => Meaning::Word,
+    }
 }
 
-/// The words of a name, in lower case: `redis-url`, `REDIS_URL` and `redisUrl` have the same.
+/// Returns the form of address that an upper-case word of a name stands for, if any.
+fn address_form(name_word: &str) -> Option<Meaning> {
+    match name_word {
+        "URL" | "URI" | "DSN" | "CONNECTION" | "CONNECTIONSTRING" => Some(Meaning::Url),
+        "ENDPOINT" | "ADDR" | "ADDRESS" => Some(Meaning::Endpoint),
+        "HOST" | "HOSTNAME" | "SERVER" => Some(Meaning::Host),
+        "PORT" => Some(Meaning::Port),
+        _ => None,
+    }
+}
+
+fn means_redis(name_word: &str) -> bool {
+    products::is_redis(&name_word.to_lowercase()) || REDIS_USES.contains(&name_word)
+}
+
+fn has_credential_word(name_words: &[String]) -> bool {
+    let mut credentials = usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]);
+    credentials.extend(["user", "username"]);
+    name_words.iter().any(|word| credentials.contains(&word.to_lowercase().as_str()))
+}
+
+/// Splits a name into lower-case words. `redis-url`, `REDIS_URL` and `redisUrl` give the same ones.
 pub(crate) fn words(name: &str) -> Vec<String> {
     let mut spaced = String::new();
     for letter in name.chars() {
@@ -91,50 +107,50 @@ pub(crate) fn words(name: &str) -> Vec<String> {
     spaced.split_whitespace().map(str::to_lowercase).collect()
 }
 
-/// Where clients find the Redis of a set.
+/// The Service and the password with which clients reach the Redis of a set.
 pub(super) struct Address {
     service: ServicePort,
     password: Option<String>,
 }
 
 impl Address {
-    /// That of a Redis in this namespace, else of any; one that follows no other comes first.
+    /// Finds a Redis with a Service. It prefers one in this namespace, and then one that is not a
+    /// replica.
     pub(super) fn of(set: &ManifestSet, namespace: &str) -> Option<Self> {
-        let mut found: Vec<_> = Roles::of(set)
+        let redis = Roles::of(set)
             .redis
             .into_iter()
             .filter(|redis| !redis.server.services.is_empty())
-            .collect();
-        found.sort_by_key(|redis| {
-            (redis.server.id.workload.namespace != namespace, redis.replicates)
-        });
-        let redis = found.into_iter().next()?;
+            .min_by_key(|redis| {
+                (redis.server.id.workload.namespace != namespace, redis.replicates)
+            })?;
         let service = ServicePort::of_clients(&redis.server.services)?.clone();
-        let password = redis.password.and_then(|password| {
-            password.value.or_else(|| password.source.map(|(of, entry)| word(&of, &entry)))
-        });
-        Some(Self { service, password })
+
+        let Some(password) = redis.password else { return Some(Self { service, password: None }) };
+        // A password that is in no file will be the random word of its stand-in.
+        let stand_in = password.source.map(|(holder, entry)| word(&holder, &entry));
+        Some(Self { service, password: password.value.or(stand_in) })
     }
 
-    /// The value of an entry that is read in this namespace.
-    pub(super) fn value(&self, meaning: Meaning, namespace: &str) -> String {
-        let of = &self.service.key;
-        let host = if of.namespace == namespace {
-            of.name.clone()
+    /// Formats the address for an entry that is read in this namespace.
+    pub(super) fn value(&self, form: Meaning, namespace: &str) -> String {
+        let service = &self.service.key;
+        let host = if service.namespace == namespace {
+            service.name.clone()
         } else {
-            format!("{}.{}.svc", of.name, of.namespace)
+            format!("{}.{}.svc", service.name, service.namespace)
         };
         let port = self.service.port;
-        match meaning {
+
+        match form {
             Meaning::Host => host,
             Meaning::Port => port.to_string(),
             Meaning::Url => {
                 let scheme = if self.service.tls { "rediss" } else { "redis" };
-                let password = self
-                    .password
-                    .as_ref()
-                    .map(|password| format!(":{password}@"))
-                    .unwrap_or_default();
+                let password = match &self.password {
+                    Some(password) => format!(":{password}@"),
+                    None => String::new(),
+                };
                 format!("{scheme}://{password}{host}:{port}")
             }
             Meaning::Endpoint | Meaning::File | Meaning::Word => format!("{host}:{port}"),

@@ -1,5 +1,5 @@
-//! Volumes that files describe and that lie elsewhere: a cloud's disk, an NFS export, a directory
-//! that a node must have.
+//! Replaces the volumes whose data is outside this cluster with empty ones: cloud disks, NFS
+//! exports, and directories that must exist on a node.
 
 use super::{DISK, Draft, provisioners, provisioners::Storage, spots, storage::NETWORK};
 use crate::manifest::{
@@ -11,135 +11,170 @@ use crate::manifest::{
 };
 use serde_json::{Value, json};
 
-/// Sources of a pod's volumes that are shares of another machine.
+/// The volume sources that are file shares of another machine.
 const SHARES: &[&str] = &["nfs", "azureFile", "cephfs", "glusterfs"];
 
-/// Puts an empty volume in the place of each that lies elsewhere.
+/// Replaces each external PersistentVolume, and each share that a pod mounts directly.
 pub(super) fn replace(draft: &mut Draft<'_>) {
-    let mut gone = Vec::new();
-    let mut remarks = Vec::new();
-    for (index, object) in draft
-        .set
-        .objects
-        .iter_mut()
-        .enumerate()
-        .filter(|(_, object)| object.kind() == "PersistentVolume")
-    {
-        let place = object.place.clone();
-        let (key, at) = (object.key(), spots([&place]));
-        if let Some(path) = object.str_at("/spec/local/path").map(ToOwned::to_owned) {
-            remarks.push(format!(
-                "{key} ({at}) needs the directory {path} on its node: it was made for this run"
-            ));
-            if !draft.surroundings.has_disks {
-                pointer::remove(&mut object.json, "/spec/local");
-                pointer::set(
-                    &mut object.json,
-                    "/spec/hostPath",
-                    json!({ "path": path, "type": "DirectoryOrCreate" }),
-                );
-            }
-        } else if let Some(source) = outside(object) {
-            remarks.push(format!(
-                "{key} ({at}) lies outside this cluster ({source}): an empty volume stands in for \
-                 it"
-            ));
-            if draft.surroundings.has_disks {
-                let mode = if is_network(object, &source) { "0777" } else { "0755" };
-                pointer::remove(&mut object.json, &format!("/spec/{source}"));
-                let disk = json!({ "driver": DISK, "volumeHandle": key.name, "fsType": "ext4", "volumeAttributes": { "mode": mode } });
-                pointer::set(&mut object.json, "/spec/csi", disk);
-                pointer::remove(&mut object.json, "/spec/nodeAffinity");
-            } else {
-                // Its claim gets a new volume of the cluster's own.
-                gone.push(index);
-            }
+    for object in std::mem::take(&mut draft.set.objects) {
+        if object.kind() != "PersistentVolume" {
+            draft.set.objects.push(object);
+        } else if let Some(volume) = adapt_persistent_volume(draft, object) {
+            draft.set.objects.push(volume);
         }
     }
-    let mut index = 0..;
-    draft
-        .set
-        .objects
-        .retain(|_| index.next().is_none_or(|index| gone.binary_search(&index).is_err()));
     draft.reindex();
-    draft.remarks.append(&mut remarks);
-    shares(draft);
+
+    replace_shares(draft);
 }
 
-/// The field of a source that this cluster does not have.
-fn outside(volume: &Object) -> Option<String> {
+/// Returns the volume in a form that works on this cluster. Returns `None` if it must be left out,
+/// so that its claim gets a new volume from the cluster's own class.
+fn adapt_persistent_volume(draft: &mut Draft<'_>, mut volume: Object) -> Option<Object> {
+    let has_disks = draft.surroundings.has_disks;
+    let key = volume.key();
+    let at = spots([&volume.place]);
+
+    if let Some(path) = volume.str_at("/spec/local/path").map(ToOwned::to_owned) {
+        draft.remark(format!(
+            "{key} ({at}) needs the directory {path} on its node: it was made for this run"
+        ));
+        if !has_disks {
+            let host_path = json!({ "path": path, "type": "DirectoryOrCreate" });
+            pointer::remove(&mut volume.json, "/spec/local");
+            pointer::set(&mut volume.json, "/spec/hostPath", host_path);
+        }
+    } else if let Some(source) = external_source(&volume) {
+        draft.remark(format!(
+            "{key} ({at}) lies outside this cluster ({source}): an empty volume stands in for it"
+        ));
+        if !has_disks {
+            return None;
+        }
+
+        let mode = if is_network_storage(&volume, &source) { "0777" } else { "0755" };
+        let disk = json!({
+            "driver": DISK,
+            "volumeHandle": key.name,
+            "fsType": "ext4",
+            "volumeAttributes": { "mode": mode },
+        });
+        pointer::remove(&mut volume.json, &format!("/spec/{source}"));
+        pointer::set(&mut volume.json, "/spec/csi", disk);
+        pointer::remove(&mut volume.json, "/spec/nodeAffinity");
+    }
+    Some(volume)
+}
+
+/// Returns the field in the spec of a PersistentVolume that names a source outside this cluster.
+fn external_source(volume: &Object) -> Option<String> {
     let fields = volume.at("/spec")?.as_object()?;
-    // `hostPath` and `local` lie on the cluster's own nodes.
-    let is_source = |name: &str| {
-        ["csi", "flexVolume", "iscsi", "fc", "rbd", "cinder"].contains(&name)
-            || SHARES.contains(&name)
-            || ["Disk", "Store", "Volume"].iter().any(|end| name.ends_with(end))
-    };
     let (name, source) =
-        fields.iter().find(|(name, source)| source.is_object() && is_source(name))?;
-    (source["driver"] != DISK).then(|| name.clone())
+        fields.iter().find(|(name, source)| source.is_object() && is_external_field(name))?;
+
+    let is_stand_in = source["driver"] == DISK;
+    if is_stand_in { None } else { Some(name.clone()) }
 }
 
-fn is_network(volume: &Object, source: &str) -> bool {
+/// Whether a field is a volume source other than `hostPath` and `local`, which are on the cluster's
+/// own nodes.
+fn is_external_field(name: &str) -> bool {
+    ["csi", "flexVolume", "iscsi", "fc", "rbd", "cinder"].contains(&name)
+        || SHARES.contains(&name)
+        || ["Disk", "Store", "Volume"].iter().any(|ending| name.ends_with(ending))
+}
+
+fn is_network_storage(volume: &Object, source: &str) -> bool {
     let driver = text(&volume.json, "/spec/csi/driver");
     SHARES.contains(&source) || provisioners::of_provisioner(driver) == Some(Storage::Network)
 }
 
-/// A share that a pod mounts by itself becomes a claim: that works on each cluster, and all that
-/// name it still see the same files.
-fn shares(draft: &mut Draft<'_>) {
-    let mut claims: Vec<(String, String, String, Place)> = Vec::new();
+/// A volume of a pod that mounts a share directly.
+struct ShareVolume {
+    /// The JSON pointer to the volume.
+    at: String,
+    /// One of [`SHARES`].
+    kind: &'static str,
+    address: String,
+}
+
+/// The claim that stands in for a share.
+struct ShareClaim {
+    name: String,
+    namespace: String,
+    address: String,
+    place: Place,
+}
+
+/// Replaces each share that a pod mounts directly with a claim. That works on every cluster, and
+/// the pods of a namespace that name the same share still see the same files.
+fn replace_shares(draft: &mut Draft<'_>) {
+    let mut claims: Vec<ShareClaim> = Vec::new();
     for object in &mut draft.set.objects {
-        let Some(volumes) =
-            Workload::of(object).map(|workload| format!("{}/volumes", workload.pod_spec()))
-        else {
-            continue;
-        };
-        let namespace = object.namespace().to_owned();
-        let found: Vec<(String, &str, String)> = object
-            .items_at(&volumes)
-            .filter_map(|(at, volume)| {
-                let kind = SHARES.iter().find(|kind| has(volume, &format!("/{kind}")))?;
-                Some((at, *kind, address(&volume[*kind])))
-            })
-            .collect();
-        for (at, kind, address) in found {
-            let place = object.place_of(&format!("{at}/{kind}"));
-            let known = claims
+        for ShareVolume { at, kind, address } in share_volumes(object) {
+            let namespace = object.namespace().to_owned();
+            let earlier = claims
                 .iter()
-                .find(|(_, of, there, _)| *of == namespace && *there == address)
-                .map(|(name, ..)| name.clone());
-            let name =
-                known.unwrap_or_else(|| format!("{kind}-{}", claims.len() + 1).to_lowercase());
-            pointer::remove(&mut object.json, &format!("{at}/{kind}"));
-            pointer::set(
-                &mut object.json,
-                &format!("{at}/persistentVolumeClaim"),
-                json!({ "claimName": name }),
-            );
-            object.places.insert(format!("{at}/persistentVolumeClaim"), place.clone());
-            claims.push((name, namespace.clone(), address, place));
+                .find(|claim| claim.namespace == namespace && claim.address == address);
+            let name = match earlier {
+                Some(claim) => claim.name.clone(),
+                None => format!("{kind}-{}", claims.len() + 1).to_lowercase(),
+            };
+
+            let share_field = format!("{at}/{kind}");
+            let claim_field = format!("{at}/persistentVolumeClaim");
+            let place = object.place_of(&share_field);
+            pointer::remove(&mut object.json, &share_field);
+            pointer::set(&mut object.json, &claim_field, json!({ "claimName": name }));
+            object.places.insert(claim_field, place.clone());
+            claims.push(ShareClaim { name, namespace, address, place });
         }
     }
-    for (name, namespace, address, place) in claims {
-        if draft.has("PersistentVolumeClaim", &namespace, &name) {
-            continue;
+
+    for claim in claims {
+        if !draft.has("PersistentVolumeClaim", &claim.namespace, &claim.name) {
+            create_claim(draft, claim);
         }
-        draft.remark(format!(
-            "The share {address} ({}) lies outside this cluster: an empty volume stands in for it",
-            spots([&place])
-        ));
-        let spec = json!({ "accessModes": ["ReadWriteMany"], "storageClassName": NETWORK, "resources": { "requests": { "storage": "1Gi" } } });
-        let metadata = json!({ "name": name, "namespace": namespace });
-        draft.make(json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec }), place);
     }
 }
 
-/// What distinguishes one share from another: `nas.example.com:/exports/redis`.
-fn address(source: &Value) -> String {
+fn share_volumes(object: &Object) -> Vec<ShareVolume> {
+    let Some(workload) = Workload::of(object) else { return Vec::new() };
+
+    let mut shares = Vec::new();
+    for (at, volume) in object.items_at(&format!("{}/volumes", workload.pod_spec())) {
+        if let Some(&kind) = SHARES.iter().find(|kind| has(volume, &format!("/{kind}"))) {
+            shares.push(ShareVolume { at, kind, address: share_address(&volume[kind]) });
+        }
+    }
+    shares
+}
+
+/// Returns the text that identifies a share, such as `nas.example.com:/exports/redis`.
+fn share_address(source: &Value) -> String {
     let parts: Vec<&str> = ["server", "endpoints", "shareName", "path"]
         .iter()
         .filter_map(|field| source[*field].as_str())
         .collect();
     parts.join(":")
+}
+
+fn create_claim(draft: &mut Draft<'_>, claim: ShareClaim) {
+    let ShareClaim { name, namespace, address, place } = claim;
+    draft.remark(format!(
+        "The share {address} ({}) lies outside this cluster: an empty volume stands in for it",
+        spots([&place])
+    ));
+
+    let manifest = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": { "name": name, "namespace": namespace },
+        "spec": {
+            "accessModes": ["ReadWriteMany"],
+            "storageClassName": NETWORK,
+            "resources": { "requests": { "storage": "1Gi" } },
+        },
+    });
+    draft.make(manifest, place);
 }

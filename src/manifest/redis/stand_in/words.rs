@@ -1,80 +1,104 @@
-//! What the words and scripts of a container name: variables and files.
+//! Finds the variables and files that a container's command line and scripts mention.
+//!
+//! When a container takes a whole Secret or ConfigMap that is in no file, these show which entries
+//! the stand-in needs.
 
 use std::collections::BTreeSet;
 
-/// Set by the kubelet, the shell or the image.
-const USUAL: &[&str] = &[
+/// Variables that the kubelet, the shell or the image sets.
+const PREDEFINED: &[&str] = &[
     "HOME", "HOSTNAME", "IFS", "LANG", "LINENO", "LOGNAME", "OLDPWD", "OPTARG", "OPTIND", "PATH",
     "PPID", "PWD", "RANDOM", "SECONDS", "SHELL", "TERM", "TMPDIR", "UID", "USER",
 ];
 
-/// The variables that texts use as `$NAME`, `${NAME}` or `$(NAME)` and do not set themselves. One
-/// with a default of its own (`${NAME:-0}`) is not needed.
+/// Returns the variables that the texts use as `$NAME`, `${NAME}` or `$(NAME)` and do not set
+/// themselves. A use with a default, such as `${NAME:-0}`, does not count.
 pub(super) fn variables(texts: &[&str]) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
+    let mut names = BTreeSet::new();
     for text in texts {
-        for (at, _) in text.match_indices('$') {
-            let rest = &text[at + 1..];
-            let (open, close) = match rest.chars().next() {
-                Some('{') => (1, "}"),
-                Some('(') => (1, ")"),
-                _ => (0, ""),
-            };
-            let name = identifier(&rest[open..]);
-            // `$$(NAME)` is no reference, and `$(hostname)` a command.
-            let is_escaped = text[..at].ends_with('$') || text[..at].ends_with('\\');
-            let is_command = close == ")" && name.chars().any(|letter| letter.is_ascii_lowercase());
-            if !name.is_empty()
-                && !is_escaped
-                && !is_command
-                && rest[open + name.len()..].starts_with(close)
-            {
-                found.insert(name.to_owned());
+        for (offset, _) in text.match_indices('$') {
+            let is_escaped = text[..offset].ends_with(['$', '\\']);
+            if !is_escaped && let Some(name) = referenced_name(&text[offset + 1..]) {
+                names.insert(name.to_owned());
             }
         }
     }
-    found.retain(|name| {
-        let is_usual = USUAL.contains(&name.as_str())
-            || name.ends_with("_SERVICE_HOST")
-            || name.ends_with("_SERVICE_PORT");
-        !is_usual && !texts.iter().any(|text| sets(text, name))
-    });
-    found
-}
 
-/// The letters of a name at the beginning of a text; empty where there is none.
-fn identifier(text: &str) -> &str {
-    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
-    if text.starts_with(|c: char| c.is_ascii_digit()) { "" } else { &text[..end] }
-}
-
-/// Whether a script gives a variable a value: `NAME=`, `for NAME in`, `read NAME`.
-fn sets(text: &str, name: &str) -> bool {
-    text.match_indices(name).any(|(at, _)| {
-        let (before, after) = (&text[..at], &text[at + name.len()..]);
-        let is_word = !before.ends_with(|c: char| c.is_ascii_alphanumeric() || "_${-".contains(c));
-        let is_read = ["for ", "read ", "read -r "].iter().any(|word| before.ends_with(word));
-        is_word
-            && (after.starts_with('=')
-                || (is_read && !after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')))
-    })
-}
-
-/// The names of files right below a directory that texts name.
-pub(super) fn files(texts: &[&str], directory: &str) -> BTreeSet<String> {
-    let below = format!("{}/", directory.trim_end_matches('/'));
-    let named = texts
-        .iter()
-        .flat_map(|text| text.match_indices(&below).map(|(at, _)| &text[at + below.len()..]));
-    let names = named.map(|rest| {
-        &rest[..rest
-            .find(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c))
-            .unwrap_or(rest.len())]
-    });
+    names.retain(|name| !is_predefined(name) && !texts.iter().any(|text| assigns(text, name)));
     names
-        .map(|name| name.trim_end_matches('.').to_owned())
-        .filter(|name| !name.is_empty())
-        .collect()
+}
+
+/// Returns the variable that the text after a `$` refers to, or `None` if it is no plain reference.
+fn referenced_name(text: &str) -> Option<&str> {
+    if let Some(inner) = text.strip_prefix('{') {
+        let (name, rest) = split_identifier(inner)?;
+        return rest.starts_with('}').then_some(name);
+    }
+    if let Some(inner) = text.strip_prefix('(') {
+        let (name, rest) = split_identifier(inner)?;
+        // `$(hostname)` is a command.
+        let is_command = name.chars().any(|letter| letter.is_ascii_lowercase());
+        return (rest.starts_with(')') && !is_command).then_some(name);
+    }
+    split_identifier(text).map(|(name, _)| name)
+}
+
+/// Splits a text after the variable name that it begins with. Returns `None` if there is none.
+fn split_identifier(text: &str) -> Option<(&str, &str)> {
+    let length = text.find(|letter| !is_identifier_letter(letter)).unwrap_or(text.len());
+    if length == 0 || text.starts_with(|letter: char| letter.is_ascii_digit()) {
+        return None;
+    }
+    Some(text.split_at(length))
+}
+
+fn is_identifier_letter(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || letter == '_'
+}
+
+fn is_predefined(name: &str) -> bool {
+    PREDEFINED.contains(&name) || name.ends_with("_SERVICE_HOST") || name.ends_with("_SERVICE_PORT")
+}
+
+/// Whether a script sets a variable with `NAME=`, `for NAME in` or `read NAME`.
+fn assigns(text: &str, name: &str) -> bool {
+    for (offset, _) in text.match_indices(name) {
+        let before = &text[..offset];
+        let after = &text[offset + name.len()..];
+        if before
+            .ends_with(|letter: char| letter.is_ascii_alphanumeric() || "_${-".contains(letter))
+        {
+            continue;
+        }
+
+        let follows_keyword =
+            ["for ", "read ", "read -r "].iter().any(|keyword| before.ends_with(keyword));
+        let is_whole_name = !after.starts_with(is_identifier_letter);
+        if after.starts_with('=') || (follows_keyword && is_whole_name) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns the names of the files directly in `directory` that the texts mention.
+pub(super) fn files(texts: &[&str], directory: &str) -> BTreeSet<String> {
+    let prefix = format!("{}/", directory.trim_end_matches('/'));
+
+    let mut names = BTreeSet::new();
+    for text in texts {
+        for (offset, _) in text.match_indices(&prefix) {
+            let rest = &text[offset + prefix.len()..];
+            let length = rest
+                .find(|letter: char| !letter.is_ascii_alphanumeric() && !"-_.".contains(letter))
+                .unwrap_or(rest.len());
+            let name = rest[..length].trim_end_matches('.');
+            if !name.is_empty() {
+                names.insert(name.to_owned());
+            }
+        }
+    }
+    names
 }
 
 #[cfg(test)]

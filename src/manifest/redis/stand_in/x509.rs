@@ -1,5 +1,8 @@
-//! Issues throw-away certificates. One CA signs all of a run, so that the pods of two versions
-//! trust each other.
+//! Issues throw-away X.509 certificates. One CA signs all certificates of a run, so that the pods
+//! of two versions trust each other.
+//!
+//! The certificates are written directly in DER, in which each value is a tag, a length and its
+//! content.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ring::{
@@ -34,17 +37,28 @@ const EC_PUBLIC_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 const P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
 const ECDSA_WITH_SHA256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
 
+/// DER's encoding of `true`. As the first basic constraint, it marks a certificate as a CA.
+const TRUE: u8 = 0xff;
+/// X.509 counts its versions from 0.
+const VERSION_3: u8 = 2;
+/// Marks a length that has more than one byte. The other bits count the bytes that follow.
+const LONG_LENGTH: u8 = 0x80;
+/// In Base64, these give the 64 characters of a PEM line.
+const BYTES_PER_PEM_LINE: usize = 48;
+
 static CA: LazyLock<Identity> =
     LazyLock::new(|| Identity::generate("redis-conformance stand-in CA"));
 static SERVER: LazyLock<Identity> =
     LazyLock::new(|| Identity::generate("redis-conformance stand-in"));
 static CA_CERTIFICATE: LazyLock<String> =
-    LazyLock::new(|| CA.certificate(0, BASIC_CONSTRAINTS, &der(BOOLEAN, &[0xff])));
-/// By their hosts. Signatures are random, and equal manifests must get equal stand-ins.
+    LazyLock::new(|| CA.certificate(0, BASIC_CONSTRAINTS, &der(BOOLEAN, &[TRUE])));
+
+/// The chains issued so far, by their hosts. They are kept because signatures are random, and equal
+/// manifests must get equal stand-ins.
 static ISSUED: Mutex<BTreeMap<BTreeSet<String>, String>> = Mutex::new(BTreeMap::new());
 
-/// A certificate for these hosts and for loopback, followed by that of the CA. It serves servers
-/// and clients, and as a CA file.
+/// Returns a PEM certificate for these hosts and for loopback, followed by the CA certificate. The
+/// result works for servers, for clients and as a CA file.
 pub(super) fn chain(hosts: &BTreeSet<String>) -> String {
     let mut names = [der(DNS_NAME, b"localhost"), der(IP_ADDRESS, &[127, 0, 0, 1])].concat();
     names.extend(hosts.iter().flat_map(|host| der(DNS_NAME, host.as_bytes())));
@@ -59,21 +73,23 @@ pub(super) fn chain(hosts: &BTreeSet<String>) -> String {
         .clone()
 }
 
-/// The key of each [`chain`].
+/// Returns the PEM private key that belongs to every [`chain`].
 pub(super) fn private_key() -> &'static str {
     &SERVER.private_key
 }
 
+/// Whether a text holds a certificate chain or the private key of this run.
 pub(super) fn is_generated(text: &str) -> bool {
     text.starts_with("-----BEGIN")
         && (text.contains(CA_CERTIFICATE.as_str()) || text.contains(private_key()))
 }
 
+/// The subject of a certificate, with its key pair.
 struct Identity {
-    /// In DER.
+    /// The distinguished name, in DER.
     name: Vec<u8>,
     keys: EcdsaKeyPair,
-    /// In PEM.
+    /// The private key, in PEM.
     private_key: String,
 }
 
@@ -85,6 +101,7 @@ impl Identity {
         let keys =
             EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, document.as_ref(), &random)
                 .expect("a new key is valid");
+
         let common_name =
             sequence(&[der(IDENTIFIER, COMMON_NAME), der(UTF8_STRING, name.as_bytes())]);
         Self {
@@ -94,49 +111,68 @@ impl Identity {
         }
     }
 
-    /// Its certificate from the CA, with one extension that is a sequence of `items`.
-    fn certificate(&self, serial: usize, extension: &[u8], items: &[u8]) -> String {
+    /// Returns a PEM certificate for this identity, signed by the CA. It has one extension, whose
+    /// value is the sequence of `extension_items`.
+    fn certificate(&self, serial: usize, extension_id: &[u8], extension_items: &[u8]) -> String {
+        let version = der(VERSION, &der(INTEGER, &[VERSION_3]));
+        // An integer may not begin with a zero byte, so a 1 is put in front.
+        let serial_number = der(INTEGER, &[&[1][..], &serial.to_be_bytes()].concat());
         let algorithm = sequence(&[der(IDENTIFIER, ECDSA_WITH_SHA256)]);
-        let curve = sequence(&[der(IDENTIFIER, EC_PUBLIC_KEY), der(IDENTIFIER, P256)]);
-        let extension =
-            sequence(&[der(IDENTIFIER, extension), der(OCTET_STRING, &der(SEQUENCE, items))]);
-        let signed = sequence(&[
-            der(VERSION, &der(INTEGER, &[2])),
-            // An integer may not begin with a zero.
-            der(INTEGER, &[&[1][..], &serial.to_be_bytes()].concat()),
+        // From the start of 2020 to the end of 2049.
+        let validity =
+            sequence(&[der(UTC_TIME, b"200101000000Z"), der(UTC_TIME, b"491231235959Z")]);
+        let key_type = sequence(&[der(IDENTIFIER, EC_PUBLIC_KEY), der(IDENTIFIER, P256)]);
+        let public_key = sequence(&[key_type, bit_string(self.keys.public_key().as_ref())]);
+        let extension_value = der(OCTET_STRING, &der(SEQUENCE, extension_items));
+        let extension = sequence(&[der(IDENTIFIER, extension_id), extension_value]);
+
+        let to_be_signed = sequence(&[
+            version,
+            serial_number,
             algorithm.clone(),
             CA.name.clone(),
-            sequence(&[der(UTC_TIME, b"200101000000Z"), der(UTC_TIME, b"491231235959Z")]),
+            validity,
             self.name.clone(),
-            sequence(&[curve, bits(self.keys.public_key().as_ref())]),
+            public_key,
             der(EXTENSIONS, &sequence(&[extension])),
         ]);
-
-        let signature =
-            CA.keys.sign(&SystemRandom::new(), &signed).expect("the system has random numbers");
-        pem("CERTIFICATE", &sequence(&[signed, algorithm, bits(signature.as_ref())]))
+        let signature = CA
+            .keys
+            .sign(&SystemRandom::new(), &to_be_signed)
+            .expect("the system has random numbers");
+        pem("CERTIFICATE", &sequence(&[to_be_signed, algorithm, bit_string(signature.as_ref())]))
     }
 }
 
+/// Encodes one value as its tag, its length and its content.
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let digits: Vec<u8> =
-        content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
-    let length = match u8::try_from(content.len()) {
-        Ok(short @ ..0x80) => vec![short],
-        _ => [vec![0x80 | digits.len().to_le_bytes()[0]], digits].concat(),
-    };
-    [&[tag][..], &length, content].concat()
+    let mut encoded = vec![tag];
+    match u8::try_from(content.len()) {
+        Ok(length) if length < LONG_LENGTH => encoded.push(length),
+        _ => {
+            let length_bytes: Vec<u8> =
+                content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
+            // There are at most eight, so the lowest byte is the whole count.
+            let byte_count = length_bytes.len().to_le_bytes()[0];
+            encoded.push(LONG_LENGTH | byte_count);
+            encoded.extend(length_bytes);
+        }
+    }
+    encoded.extend_from_slice(content);
+    encoded
 }
 
 fn sequence(items: &[Vec<u8>]) -> Vec<u8> {
     der(SEQUENCE, &items.concat())
 }
 
-fn bits(bytes: &[u8]) -> Vec<u8> {
+fn bit_string(bytes: &[u8]) -> Vec<u8> {
+    // The first byte counts the unused bits at the end.
     der(BIT_STRING, &[&[0][..], bytes].concat())
 }
 
 fn pem(label: &str, bytes: &[u8]) -> String {
-    let lines: Vec<String> = bytes.chunks(48).map(|line| STANDARD.encode(line)).collect();
+    let lines: Vec<String> =
+        bytes.chunks(BYTES_PER_PEM_LINE).map(|line| STANDARD.encode(line)).collect();
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }

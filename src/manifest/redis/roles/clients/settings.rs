@@ -1,5 +1,5 @@
-//! The settings of one container as names and values: its variables, its arguments and its mounted
-//! config files.
+//! Reads the settings of one container as names and values. They come from its environment
+//! variables, its command line and its mounted config files.
 
 use crate::{
     base::products,
@@ -18,7 +18,8 @@ use std::collections::HashMap;
 /// Files with these endings are read as config files. Source code only has fallbacks.
 const CONFIG_FILES: [&str; 9] =
     [".properties", ".yaml", ".yml", ".json", ".toml", ".ini", ".env", ".conf", ".cfg"];
-/// Words in the names of files that are for one environment, or for none.
+
+/// Words in a file name that show that the file is for one environment only, or is an example.
 const ENVIRONMENTS: [&str; 12] = [
     "ci",
     "dev",
@@ -34,22 +35,26 @@ const ENVIRONMENTS: [&str; 12] = [
     "test",
 ];
 
+/// A container's environment variables by name. `None` if the manifests do not show the value.
+type VariableValues<'v> = HashMap<&'v str, Option<&'v str>>;
+
+/// An environment variable, a command-line option or an entry of a config file.
 pub(in crate::manifest) struct Setting {
-    /// `REDIS_HOST`, `--redis-url`, `spring.data.redis.host`.
+    /// For example `REDIS_HOST`, `--redis-url` or `spring.data.redis.host`.
     pub(in crate::manifest) name: String,
     /// The words of the name in lower case, without numbers.
     pub(in crate::manifest) words: Vec<String>,
-    /// `None` if it is in a Secret or ConfigMap that no file holds, or in an unset variable of
-    /// Compose.
+    /// `None` if the value is in a Secret or ConfigMap that is not in the manifests, or in an unset
+    /// Compose variable.
     pub(in crate::manifest) value: Option<String>,
-    /// That Secret or ConfigMap, with the key.
+    /// The Secret or ConfigMap that holds the value, with the key.
     pub(in crate::manifest) holder: Option<(ObjectKey, String)>,
     pub(in crate::manifest) place: Place,
     pub(in crate::manifest) is_in_file: bool,
-    /// The env files, ConfigMap or Secret of which the container takes all variables, if it is one
-    /// of those.
+    /// The env files, ConfigMap or Secret from which the container imports this variable along with
+    /// all others. Empty if the container lists the variable itself.
     pub(in crate::manifest) bundles: Vec<String>,
-    /// How it is known that the application gets it.
+    /// How we know that the application gets this setting.
     pub(in crate::manifest) source: Source,
 }
 
@@ -69,20 +74,28 @@ impl Setting {
         }
     }
 
+    /// Creates a setting for a line of a mounted file.
+    fn in_file(name: &str, value: String, file: &File, line: u64) -> Self {
+        let place = Place { line: file.place.line + line, ..file.place.clone() };
+        Self { is_in_file: true, ..Self::new(name, Some(value), place) }
+    }
+
+    /// Whether the name has one of these words.
     pub(in crate::manifest) fn has_word(&self, words: &[&str]) -> bool {
         self.words.iter().any(|word| words.contains(&word.as_str()))
     }
 
+    /// Whether the container imports it with a whole env file, ConfigMap or Secret.
     pub(in crate::manifest) fn is_bundled(&self) -> bool {
         !self.bundles.is_empty()
     }
 
-    /// Whether a word of its name is that of Redis or of a server like it.
+    /// Whether the name mentions Redis or a similar server.
     pub(in crate::manifest) fn has_product_name(&self) -> bool {
         self.words.iter().any(|word| products::is_any_server(word))
     }
 
-    /// The value, unless a part of it is filled in later.
+    /// Returns the value, or `None` if it is unknown or has a placeholder.
     pub(in crate::manifest) fn known(&self) -> Option<&str> {
         self.value.as_deref().filter(|value| !is_placeholder(value))
     }
@@ -90,235 +103,325 @@ impl Setting {
 
 /// Whether a shell, a template or a secret store replaces this text or a part of it.
 pub(in crate::manifest) fn is_placeholder(text: &str) -> bool {
-    ["$", "{{", "%(", "ENC[", "ENC(", "vault:", "ref+"].iter().any(|mark| text.contains(mark))
-        || text.contains('<') && text.contains('>')
+    let marks = ["$", "{{", "%(", "ENC[", "ENC(", "vault:", "ref+"];
+    let has_angle_brackets = text.contains('<') && text.contains('>');
+    has_angle_brackets || marks.iter().any(|mark| text.contains(mark))
 }
 
-/// Variables come first, because they override files.
+/// Returns all settings of a container. Variables come first, because they override files.
 pub(in crate::manifest) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec<Setting> {
     read(container, &set.environment(container), &set.mounted_files(container))
 }
 
-/// The lines of a file of any format, as settings without a name.
+/// Returns the lines of a file of any format as settings without a name. It leaves out the scrape
+/// targets of Prometheus.
 pub(super) fn lines(file: &File) -> impl Iterator<Item = Setting> {
-    let entries =
-        if file.content.contains("targets") { entries(&file.content) } else { Vec::new() };
-    let scraped: Vec<u64> = entries
-        .iter()
-        .filter(|(name, ..)| is_scrape_target(name))
-        .map(|(.., number)| *number)
-        .collect();
-    file.content.lines().zip(1..).filter(move |(_, number)| !scraped.contains(number)).map(
-        |(text, number)| Setting {
-            is_in_file: true,
-            ..Setting::new(
-                "",
-                Some(split_at_tags(text)),
-                Place { line: file.place.line + number, ..file.place.clone() },
-            )
-        },
-    )
+    let skipped_lines = scrape_target_lines(&file.content);
+    file.content
+        .lines()
+        .zip(1..)
+        .filter(move |(_, number)| !skipped_lines.contains(number))
+        .map(move |(text, number)| Setting::in_file("", split_at_tags(text), file, number))
 }
 
-/// Whether a key lists what Prometheus scrapes, in its config or in a file for discovery. It never
-/// speaks to Redis as a client.
+fn scrape_target_lines(text: &str) -> Vec<u64> {
+    if !text.contains("targets") {
+        return Vec::new();
+    }
+    entries(text)
+        .iter()
+        .filter(|entry| is_scrape_target(&entry.key))
+        .map(|entry| entry.line)
+        .collect()
+}
+
+/// Whether a key lists the targets that Prometheus scrapes, in its config or in a file for service
+/// discovery. Prometheus is never a client of Redis.
 fn is_scrape_target(key: &str) -> bool {
     key == "targets"
         || key.split('.').any(|part| part == "scrape_configs" || part == "static_configs")
 }
 
-/// A tag of XML ends a word.
+/// Replaces the brackets of XML tags with spaces, so that a tag ends a word.
 fn split_at_tags(line: &str) -> String {
     if line.contains("</") { line.replace(['<', '>'], " ") } else { line.to_owned() }
 }
 
+/// Returns the settings from a container's variables, command line and files, in that order.
 pub(super) fn read(
     container: &Container<'_>,
     environment: &[Variable],
     files: &[File],
 ) -> Vec<Setting> {
-    let known: HashMap<&str, Option<&str>> =
-        environment.iter().map(|one| (one.name.as_str(), one.value.as_deref())).collect();
-    let mut settings = Vec::new();
-    for variable in environment {
-        // Kubernetes has filled in `$(NAME)` where it can.
-        let value = variable.value.as_deref().map(|value| {
-            if value.contains("$(") { value.to_owned() } else { expanded(value, &known) }
-        });
-        // The rest of a URL still shows which Redis is used, and for what.
-        let value = value.filter(|value| {
-            value.contains("://") || !container.workload.object.lacks_part_of(&variable.name)
-        });
-        let is_listed = || {
-            container.json["env"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .any(|entry| entry["name"] == variable.name.as_str())
-        };
-        let bundles = match &variable.source {
-            Some((key, _)) if !is_listed() => vec![key.to_string()],
-            _ => container.workload.object.env_files_of(&variable.name),
-        };
-        settings.push(Setting {
-            holder: variable.source.clone(),
-            bundles,
-            ..Setting::new(&variable.name, value, variable.place.clone())
-        });
-    }
-    let mut arguments = Vec::new();
-    for (pointer, text) in ["command", "args"].into_iter().flat_map(|field| container.items(field))
-    {
-        let (text, place) = (
-            expanded(text.as_str().unwrap_or_default(), &known),
-            container.workload.object.place_of(&pointer),
-        );
-        arguments.extend(
-            text.split_whitespace()
-                .map(|word| (word.trim_matches(['"', '\'', ';']).to_owned(), place.clone())),
-        );
-    }
-    let mut arguments = arguments.into_iter().peekable();
-    while let Some((word, place)) = arguments.next() {
-        let (name, value) = match word.split_once('=') {
-            Some((name, value)) if !name.contains(':') => {
-                (name, Some(value.trim_matches(['"', '\'']).to_owned()))
-            }
-            _ if word.starts_with('-') => (
-                word.as_str(),
-                arguments.next_if(|(next, _)| !next.starts_with('-')).map(|(next, _)| next),
-            ),
-            _ => ("", Some(word.clone())),
-        };
-        settings.push(Setting::new(
-            name.strip_prefix("-D").unwrap_or(name),
-            value.or_else(|| Some("true".into())),
-            place,
-        ));
-    }
-    let in_files = of_files(files, container, &settings, &known);
+    let variables: VariableValues<'_> = environment
+        .iter()
+        .map(|variable| (variable.name.as_str(), variable.value.as_deref()))
+        .collect();
+
+    let mut settings: Vec<Setting> = environment
+        .iter()
+        .map(|variable| variable_setting(container, variable, &variables))
+        .collect();
+    settings.extend(command_line_settings(container, &variables));
+
+    let in_files = file_settings(files, container, &settings, &variables);
     settings.extend(in_files);
     settings
 }
 
-/// A mount does not show that a file is read. A variable or an argument that names the file does.
-fn of_files(
-    files: &[File],
+fn variable_setting(
     container: &Container<'_>,
-    given: &[Setting],
-    known: &HashMap<&str, Option<&str>>,
-) -> Vec<Setting> {
-    let (mut settings, values) =
-        (Vec::new(), || given.iter().filter_map(|setting| setting.value.as_deref()));
-    for file in files {
-        let name = file.path.rsplit('/').next().unwrap_or_default();
-        let is_named = name.contains('.')
-            && values().any(|value| value.rsplit('/').next() == Some(name))
-            || values().any(|value| value == file.path);
-        // A folder of the host brings whatever else is in it.
-        let is_incidental = container.workload.object.is_of_compose()
-            && container
-                .items("volumeMounts")
-                .all(|(_, mount)| mount["mountPath"] != file.path.as_str());
-        let is_other_environment = |word: &String| {
-            ENVIRONMENTS.contains(&word.as_str())
-                && values().all(|value| !value.eq_ignore_ascii_case(word))
-        };
-        if !is_named
-            && is_incidental
-            && (is_for_a_tool(name, &file.content) || words(name).iter().any(is_other_environment))
-        {
-            continue;
+    variable: &Variable,
+    variables: &VariableValues<'_>,
+) -> Setting {
+    let object = container.workload.object;
+    let value = match variable.value.as_deref() {
+        // Kubernetes has already expanded `$(NAME)` where it can.
+        Some(value) if value.contains("$(") => Some(value.to_owned()),
+        Some(value) => Some(expand_variables(value, variables)),
+        None => None,
+    };
+    // An incomplete value is dropped, unless it is a URL. The rest of a URL still shows which Redis
+    // is used, and for what.
+    let value =
+        value.filter(|value| value.contains("://") || !object.lacks_part_of(&variable.name));
+
+    let bundles = match &variable.source {
+        Some((holder, _)) if !is_listed_in_env(container, &variable.name) => {
+            vec![holder.to_string()]
         }
-        let entries = if CONFIG_FILES.iter().any(|end| name.ends_with(end)) {
-            entries(&file.content)
-        } else {
-            Vec::from_iter(
-                (!file.content.trim().contains('\n'))
-                    .then(|| (name.to_owned(), file.content.trim().to_owned(), 0)),
-            )
+        _ => object.env_files_of(&variable.name),
+    };
+    Setting {
+        holder: variable.source.clone(),
+        bundles,
+        ..Setting::new(&variable.name, value, variable.place.clone())
+    }
+}
+
+fn is_listed_in_env(container: &Container<'_>, name: &str) -> bool {
+    let Some(env) = container.json["env"].as_array() else { return false };
+    env.iter().any(|entry| entry["name"] == name)
+}
+
+/// Reads `name=value`, `--name value` and Java's `-Dname=value` from the command line. An option
+/// without a value is `true`. Any other word is a value without a name.
+fn command_line_settings(
+    container: &Container<'_>,
+    variables: &VariableValues<'_>,
+) -> Vec<Setting> {
+    let mut settings = Vec::new();
+    let mut arguments = command_line_words(container, variables).into_iter().peekable();
+    while let Some((word, place)) = arguments.next() {
+        let (name, value) = match word.split_once('=') {
+            Some((name, value)) if !name.contains(':') => {
+                (name, value.trim_matches(['"', '\'']).to_owned())
+            }
+            _ if word.starts_with('-') => {
+                let operand = arguments.next_if(|(next, _)| !next.starts_with('-'));
+                (word.as_str(), operand.map_or_else(|| "true".to_owned(), |(next, _)| next))
+            }
+            _ => ("", word.clone()),
         };
-        let source = Source::written_if(is_named, format!("the application reads {}", file.path));
-        settings.extend(entries.into_iter().filter(|(name, ..)| !is_scrape_target(name)).map(
-            |(name, value, line)| Setting {
-                is_in_file: true,
-                source: source.clone(),
-                ..Setting::new(
-                    &name,
-                    Some(expanded(&value, known)),
-                    Place { line: file.place.line + line, ..file.place.clone() },
-                )
-            },
-        ));
+        let name = name.strip_prefix("-D").unwrap_or(name);
+        settings.push(Setting::new(name, Some(value), place));
     }
     settings
 }
 
-/// Whether a file of a source tree says how to build or deploy the application.
-fn is_for_a_tool(name: &str, content: &str) -> bool {
-    DEPENDENCY_FILES.contains(&name)
-        || words(name)
-            .iter()
-            .any(|word| ["compose", "lock", "values", "conformance"].contains(&word.as_str()))
-        || content.lines().any(|line| {
-            line.starts_with("apiVersion:")
-                || line.starts_with("services:") && content.contains(" image:")
-        })
+/// Splits `command` and `args` at whitespace, with variables expanded and quotes removed.
+fn command_line_words(
+    container: &Container<'_>,
+    variables: &VariableValues<'_>,
+) -> Vec<(String, Place)> {
+    let mut arguments = Vec::new();
+    for (pointer, item) in container.items("command").chain(container.items("args")) {
+        let text = expand_variables(item.as_str().unwrap_or_default(), variables);
+        let place = container.workload.object.place_of(&pointer);
+        for word in text.split_whitespace() {
+            arguments.push((word.trim_matches(['"', '\'', ';']).to_owned(), place.clone()));
+        }
+    }
+    arguments
 }
 
-/// Each `key: value` and `key=value` with its line. A key includes the keys and the `[section]`
-/// above it.
-fn entries(text: &str) -> Vec<(String, String, u64)> {
-    let (mut entries, mut above) = (Vec::new(), Vec::<(usize, &str)>::new());
+/// Returns the settings in the mounted files. `direct_settings` are the container's variables and
+/// arguments.
+///
+/// A mount does not prove that the application reads a file. A variable or an argument that names
+/// the file does.
+fn file_settings(
+    files: &[File],
+    container: &Container<'_>,
+    direct_settings: &[Setting],
+    variables: &VariableValues<'_>,
+) -> Vec<Setting> {
+    let direct_values: Vec<&str> =
+        direct_settings.iter().filter_map(|setting| setting.value.as_deref()).collect();
+
+    let mut settings = Vec::new();
+    for file in files {
+        let name = file_name(&file.path);
+        let is_named = direct_values.iter().any(|value| refers_to_file(value, &file.path));
+        let is_unrelated = is_in_mounted_host_folder(container, file)
+            && (is_for_a_tool(name, &file.content)
+                || is_for_other_environment(name, &direct_values));
+        if is_unrelated && !is_named {
+            continue;
+        }
+
+        let source = Source::written_if(is_named, format!("the application reads {}", file.path));
+        for entry in file_entries(name, &file.content) {
+            if is_scrape_target(&entry.key) {
+                continue;
+            }
+            let value = expand_variables(&entry.value, variables);
+            let setting = Setting::in_file(&entry.key, value, file, entry.line);
+            settings.push(Setting { source: source.clone(), ..setting });
+        }
+    }
+    settings
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
+/// Whether a value is this path. For a file name with a dot, the folder may differ.
+fn refers_to_file(value: &str, path: &str) -> bool {
+    let name = file_name(path);
+    value == path || (name.contains('.') && file_name(value) == name)
+}
+
+/// Whether Compose mounts the file only as part of a host folder, which may hold anything.
+fn is_in_mounted_host_folder(container: &Container<'_>, file: &File) -> bool {
+    container.workload.object.is_of_compose()
+        && container
+            .items("volumeMounts")
+            .all(|(_, mount)| mount["mountPath"] != file.path.as_str())
+}
+
+/// Whether a file name has an environment, such as `dev`, that is none of these values.
+fn is_for_other_environment(name: &str, values: &[&str]) -> bool {
+    let is_selected = |word: &str| values.iter().any(|value| value.eq_ignore_ascii_case(word));
+    words(name).iter().any(|word| ENVIRONMENTS.contains(&word.as_str()) && !is_selected(word))
+}
+
+/// Whether a file of a source tree says how to build or deploy the application.
+fn is_for_a_tool(name: &str, content: &str) -> bool {
+    let tool_words = ["compose", "lock", "values", "conformance"];
+    let has_tool_name = DEPENDENCY_FILES.contains(&name)
+        || words(name).iter().any(|word| tool_words.contains(&word.as_str()));
+    if has_tool_name {
+        return true;
+    }
+
+    let is_manifest = content.lines().any(|line| line.starts_with("apiVersion:"));
+    let is_compose_file =
+        content.contains(" image:") && content.lines().any(|line| line.starts_with("services:"));
+    is_manifest || is_compose_file
+}
+
+/// A value in a config file.
+#[derive(Debug)]
+struct ConfigEntry {
+    /// The `[section]`, the parent keys and the key itself, joined with dots.
+    key: String,
+    value: String,
+    /// Counted from 1. It is 0 if the value is the whole file.
+    line: u64,
+}
+
+/// Returns the entries of a config file. Any other file of one line is a single entry, whose key is
+/// the file name.
+fn file_entries(name: &str, content: &str) -> Vec<ConfigEntry> {
+    if CONFIG_FILES.iter().any(|ending| name.ends_with(ending)) {
+        return entries(content);
+    }
+
+    let value = content.trim();
+    if value.contains('\n') {
+        return Vec::new();
+    }
+    vec![ConfigEntry { key: name.to_owned(), value: value.to_owned(), line: 0 }]
+}
+
+/// Returns each `key: value` and `key=value` of a text. This one loose reader serves YAML, JSON,
+/// TOML, INI, properties and env files.
+fn entries(text: &str) -> Vec<ConfigEntry> {
+    let mut entries = Vec::new();
+    // The section and the keys that enclose the current line, each with its depth. Only a section
+    // has depth 0.
+    let mut parents: Vec<(usize, &str)> = Vec::new();
+
     for (line, number) in text.lines().zip(1..) {
-        let content = line.trim_start_matches([' ', '\t', '-', '\u{feff}']);
-        let depth = line.len() - content.len() + 1;
-        let content =
-            content.split(" #").next().unwrap_or_default().trim_end_matches([' ', '\r', ',']);
-        if content.is_empty() || content.starts_with(['#', ';']) || content.starts_with("//") {
+        let unindented = line.trim_start_matches([' ', '\t', '-', '\u{feff}']);
+        let depth = line.len() - unindented.len() + 1;
+        let uncommented = unindented.split(" #").next().unwrap_or_default();
+        let content = uncommented.trim_end_matches([' ', '\r', ',']);
+        let is_comment = content.starts_with(['#', ';']) || content.starts_with("//");
+        if content.is_empty() || is_comment {
             continue;
         }
+
         if let Some(section) = content.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-            above = vec![(0, section)];
+            parents = vec![(0, section)];
             continue;
         }
-        above.retain(|(other, _)| *other < depth);
-        let end = content.char_indices().find(|(at, sign)| {
-            *sign == '='
-                || *sign == ':' && content[at + 1..].chars().next().is_none_or(|next| next == ' ')
-        });
-        let end = end.filter(|_| flow_mapping(content).is_none());
-        let (key, value) =
-            end.map_or(("", content), |(at, _)| (&content[..at], &content[at + 1..]));
-        let [key, value] = [key.trim_start_matches("export "), value]
-            .map(|text| text.trim().trim_matches(['"', '\'']));
-        if ["", "{", "["].contains(&value)
-            && !content.contains('=')
-            && !content.ends_with(['"', '\''])
-        {
-            above.push((depth, key));
-        } else {
-            let keys = above.iter().map(|(_, key)| *key).chain([key]).filter(|key| !key.is_empty());
-            let name = keys.collect::<Vec<_>>().join(".");
-            let value = flow_mapping(value).unwrap_or_else(|| value.into());
-            entries.extend(
-                scalars(&name, &value).into_iter().map(|(name, text)| (name, text, number)),
-            );
+
+        parents.retain(|(parent_depth, _)| *parent_depth < depth);
+        let (key, value) = split_key_and_value(content);
+        let is_explicit_value = content.contains('=') || content.ends_with(['"', '\'']);
+        let opens_block = ["", "{", "["].contains(&value) && !is_explicit_value;
+        if opens_block {
+            parents.push((depth, key));
+            continue;
+        }
+
+        let mut path: Vec<&str> = parents.iter().map(|(_, parent)| *parent).collect();
+        path.push(key);
+        path.retain(|part| !part.is_empty());
+        let value = flow_mapping(value).unwrap_or_else(|| value.into());
+        for (key, value) in scalars(&path.join("."), &value) {
+            entries.push(ConfigEntry { key, value, line: number });
         }
     }
     entries
 }
 
-/// A mapping of YAML or JSON on one line: `{host: cache, port: 6379}`. A placeholder in braces is
-/// none.
-fn flow_mapping(text: &str) -> Option<Value> {
-    let is_mapping = text.starts_with('{')
-        && text.ends_with('}')
-        && (text.contains(": ") || text.contains("\":"));
-    if is_mapping && !text.contains("{{") { embedded(text) } else { None }
+/// Returns the key and the value of a line, without quotes. The key is empty if there is none.
+fn split_key_and_value(line: &str) -> (&str, &str) {
+    match find_separator(line) {
+        Some(offset) if flow_mapping(line).is_none() => {
+            let key = line[..offset].trim_start_matches("export ");
+            (unquote(key), unquote(&line[offset + 1..]))
+        }
+        _ => ("", unquote(line)),
+    }
 }
 
-/// Each scalar within a value, under `name` and the keys that lead to it.
+/// Returns the offset of the first `=`, or of the first `:` before a space or the end of the line.
+fn find_separator(line: &str) -> Option<usize> {
+    line.match_indices(['=', ':']).map(|(offset, _)| offset).find(|offset| {
+        let rest = &line[*offset..];
+        rest.starts_with('=') || rest.starts_with(": ") || rest == ":"
+    })
+}
+
+fn unquote(text: &str) -> &str {
+    text.trim().trim_matches(['"', '\''])
+}
+
+/// Parses a YAML or JSON mapping on one line, such as `{host: cache, port: 6379}`. Returns `None`
+/// for any other text, including a placeholder in braces.
+fn flow_mapping(text: &str) -> Option<Value> {
+    let is_in_braces = text.starts_with('{') && text.ends_with('}');
+    let has_key = text.contains(": ") || text.contains("\":");
+    let is_template = text.contains("{{");
+    if is_in_braces && has_key && !is_template { embedded(text) } else { None }
+}
+
+/// Returns each scalar within a value. Its key is `name`, followed by the keys that lead to it.
 fn scalars(name: &str, value: &Value) -> Vec<(String, String)> {
     match value {
         Value::Object(map) => map
@@ -334,28 +437,37 @@ fn scalars(name: &str, value: &Value) -> Vec<(String, String)> {
     }
 }
 
-/// Fills in `$NAME`, `$(NAME)`, `${NAME}` and `${NAME:default}`. What the manifests do not decide
-/// stays as it is.
-fn expanded(text: &str, known: &HashMap<&str, Option<&str>>) -> String {
+/// Expands `$NAME`, `$(NAME)`, `${NAME}` and `${NAME:default}`. A reference stays as it is if the
+/// manifests do not decide its value.
+fn expand_variables(text: &str, variables: &VariableValues<'_>) -> String {
     let mut parts = text.split('$');
     let mut result = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let enclosed = [('{', '}'), ('(', ')')]
-            .into_iter()
-            .find_map(|(open, close)| part.strip_prefix(open)?.split_once(close));
-        let end = part
-            .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
-            .unwrap_or(part.len());
-        let (inner, rest) = enclosed.unwrap_or_else(|| part.split_at(end));
-        let (name, default) = inner
-            .split_once(':')
-            .map_or((inner, None), |(name, default)| (name, Some(default.trim_start_matches('-'))));
-        match known.get(name).copied().unwrap_or(default) {
+        let (reference, rest) = split_reference(part);
+        let (name, default) = match reference.split_once(':') {
+            Some((name, default)) => (name, Some(default.trim_start_matches('-'))),
+            None => (reference, None),
+        };
+        match variables.get(name).copied().unwrap_or(default) {
             Some(value) => result.extend([value, rest]),
             None => result.extend(["$", part]),
         }
     }
     result
+}
+
+/// Splits the text after a `$` into the reference, without its brackets, and the rest.
+fn split_reference(text: &str) -> (&str, &str) {
+    for (open, close) in [('{', '}'), ('(', ')')] {
+        if let Some(parts) = text.strip_prefix(open).and_then(|rest| rest.split_once(close)) {
+            return parts;
+        }
+    }
+
+    let name_length = text
+        .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+        .unwrap_or(text.len());
+    text.split_at(name_length)
 }
 
 #[cfg(test)]
@@ -391,7 +503,9 @@ mod tests {
     )]
     fn a_config_file_has_keys(#[case] text: &str, #[case] key: &str, #[case] value: &str) {
         assert!(
-            entries(text).iter().any(|entry| (entry.0.as_str(), entry.1.as_str()) == (key, value)),
+            entries(text)
+                .iter()
+                .any(|entry| (entry.key.as_str(), entry.value.as_str()) == (key, value)),
             "{:?}",
             entries(text)
         );
@@ -401,7 +515,7 @@ mod tests {
     fn only_what_the_manifests_decide_is_filled_in() {
         let known = [("A", Some("a")), ("SECRET", None)].into();
         assert_eq!(
-            expanded("$A/${A}/$(A)/${B:b}/${B:-b}/$B/${SECRET:x}", &known),
+            expand_variables("$A/${A}/$(A)/${B:b}/${B:-b}/$B/${SECRET:x}", &known),
             "a/a/a/b/b/$B/${SECRET:x}"
         );
     }
@@ -412,7 +526,7 @@ mod tests {
         #[test]
         fn a_text_without_commas_has_at_most_one_entry_a_line(text in "[a é:=\\[\\]{}$()\"#\n-]{0,60}") {
             prop_assert!(entries(&text).len() <= text.lines().count());
-            prop_assert_eq!(expanded(&text.replace(':', ""), &HashMap::new()), text.replace(':', ""));
+            prop_assert_eq!(expand_variables(&text.replace(':', ""), &HashMap::new()), text.replace(':', ""));
         }
     }
 }

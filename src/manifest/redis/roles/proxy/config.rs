@@ -7,6 +7,14 @@ use crate::manifest::object::{
 };
 use serde_json::Value;
 
+const PREDIXY_DEFAULT_PORT: u16 = 7617;
+const SENTINEL_PROXY_DEFAULT_PORT: u16 = 9999;
+
+/// The keywords that begin a section of a HAProxy configuration.
+const HAPROXY_SECTIONS: [&str; 8] =
+    ["global", "defaults", "frontend", "backend", "listen", "resolvers", "peers", "ring"];
+
+/// A proxy program whose configuration can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Haproxy,
@@ -16,7 +24,7 @@ pub(super) enum Kind {
     SentinelProxy,
 }
 
-/// What a route is for, in the order in which a writer prefers it.
+/// The traffic that a route is meant for. A client that writes prefers the earlier variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
     Writes,
@@ -24,21 +32,28 @@ pub(super) enum Purpose {
     Reads,
 }
 
+/// Ports of a proxy, and the addresses to which it forwards them.
 pub(super) struct Route {
-    /// The listening ports, and whether the proxy terminates TLS on each.
-    pub(super) ports: Vec<(u16, bool)>,
+    pub(super) ports: Vec<ListeningPort>,
     pub(super) upstreams: Vec<Upstream>,
     pub(super) purpose: Purpose,
 }
 
+pub(super) struct ListeningPort {
+    pub(super) number: u16,
+    pub(super) terminates_tls: bool,
+}
+
+/// An address to which a proxy connects.
 pub(super) struct Upstream {
     pub(super) host: String,
     pub(super) port: Option<u16>,
-    /// The proxy itself connects with TLS.
+    /// Whether the proxy itself connects with TLS.
     pub(super) tls: bool,
 }
 
 impl Kind {
+    /// The names by which an image or a command is recognized as a proxy.
     pub(super) const PROGRAMS: [(&str, Self); 6] = [
         ("haproxy", Self::Haproxy),
         ("twemproxy", Self::Twemproxy),
@@ -48,34 +63,40 @@ impl Kind {
         ("redis-sentinel-proxy", Self::SentinelProxy),
     ];
 
-    /// Whether it asks a Sentinel for the master. The others would forward clients to the Sentinel
-    /// itself.
+    /// Whether the proxy asks a Sentinel for the master. The others would forward clients to the
+    /// Sentinel itself.
     pub(super) fn asks_sentinels(self) -> bool {
         matches!(self, Self::Predixy | Self::SentinelProxy)
     }
 
+    /// Returns the routes in `texts`, any of which may hold the proxy's configuration.
     pub(super) fn routes(self, texts: &[String]) -> Vec<Route> {
         let documents = texts.iter().filter_map(|text| yaml::embedded(text));
         match self {
-            Self::Haproxy => haproxy(&texts.join("\n")),
-            Self::Twemproxy => documents.flat_map(|document| twemproxy(&document)).collect(),
-            Self::Envoy => documents.flat_map(|document| envoy(&document)).collect(),
-            Self::Predixy => vec![single_route(&texts.join("\n"), "bind", 7617)],
-            Self::SentinelProxy => vec![single_route(&texts.join("\n"), "listen", 9999)],
+            Self::Haproxy => haproxy_routes(&texts.join("\n")),
+            Self::Twemproxy => documents.flat_map(|document| twemproxy_routes(&document)).collect(),
+            Self::Envoy => documents.flat_map(|document| envoy_routes(&document)).collect(),
+            Self::Predixy => vec![single_route(&texts.join("\n"), "bind", PREDIXY_DEFAULT_PORT)],
+            Self::SentinelProxy => {
+                vec![single_route(&texts.join("\n"), "listen", SENTINEL_PROXY_DEFAULT_PORT)]
+            }
         }
     }
 }
 
 impl Purpose {
-    fn of_name(name: &str) -> Self {
+    /// Guesses the purpose from the name of a backend, a pool or a cluster.
+    fn from_name(name: &str) -> Self {
         let name = name.to_lowercase();
-        let has = |words: &[&str]| {
-            name.split(|c: char| !c.is_alphabetic())
-                .any(|word| words.contains(&word.trim_end_matches('s')))
-        };
-        if has(&["master", "primary", "write", "rw"]) {
+        let singular_words: Vec<&str> = name
+            .split(|letter: char| !letter.is_alphabetic())
+            .map(|word| word.trim_end_matches('s'))
+            .collect();
+        let has_any = |wanted: &[&str]| singular_words.iter().any(|word| wanted.contains(word));
+
+        if has_any(&["master", "primary", "write", "rw"]) {
             Self::Writes
-        } else if has(&["slave", "replica", "read", "readonly", "ro"]) {
+        } else if has_any(&["slave", "replica", "read", "readonly", "ro"]) {
             Self::Reads
         } else {
             Self::Unknown
@@ -88,10 +109,15 @@ impl Upstream {
     /// holds the pod's own namespace.
     fn parse(address: &str, tls: bool) -> Self {
         let mut parts = address.rsplit('@').next().unwrap_or_default().split([':', ' ']);
-        let labels =
-            parts.next().unwrap_or_default().split('.').skip_while(|label| label.starts_with('_'));
-        let host = labels.take_while(|label| !label.starts_with('$')).collect::<Vec<_>>().join(".");
-        Self { host, port: parts.next().and_then(|port| port.parse().ok()), tls }
+        let name = parts.next().unwrap_or_default();
+        let port = parts.next().and_then(|port| port.parse().ok());
+
+        let labels: Vec<&str> = name
+            .split('.')
+            .skip_while(|label| label.starts_with('_'))
+            .take_while(|label| !label.starts_with('$'))
+            .collect();
+        Self { host: labels.join("."), port, tls }
     }
 }
 
@@ -99,7 +125,7 @@ fn listening_port(address: &str) -> Option<u16> {
     address.rsplit(':').next()?.parse().ok()
 }
 
-/// The words of a line, without quotes and comments.
+/// Returns the words of a line, without quotes and comments.
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace()
         .take_while(|word| !word.starts_with('#'))
@@ -107,120 +133,167 @@ fn words(line: &str) -> Vec<&str> {
         .collect()
 }
 
-/// One route for each `backend` and `listen` section.
-fn haproxy(config: &str) -> Vec<Route> {
+/// Returns one route for each `backend` and `listen` section.
+fn haproxy_routes(config: &str) -> Vec<Route> {
+    // A line is a list of at least one word. A section is a list of lines, with its header first.
     let lines: Vec<Vec<&str>> =
         config.lines().map(words).filter(|words| !words.is_empty()).collect();
-    let headers =
-        ["global", "defaults", "frontend", "backend", "listen", "resolvers", "peers", "ring"];
     let sections: Vec<&[Vec<&str>]> =
-        lines.chunk_by(|_, next| !headers.contains(&next[0])).collect();
+        lines.chunk_by(|_, next| !HAPROXY_SECTIONS.contains(&next[0])).collect();
+
     let mut routes = Vec::new();
     for section in &sections {
         let ["backend" | "listen", name, ..] = section[0].as_slice() else { continue };
-        let mut route =
-            Route { ports: Vec::new(), upstreams: Vec::new(), purpose: Purpose::of_name(name) };
-        let all_tls =
-            section.iter().any(|line| line[0] == "default-server" && line.contains(&"ssl"));
-        for line in *section {
-            match line.as_slice() {
-                ["server", _, address, ..] | ["server-template", _, _, address, ..] => {
-                    route
-                        .upstreams
-                        .push(Upstream::parse(address, all_tls || line.contains(&"ssl")));
-                }
-                ["tcp-check", "expect", rest @ ..] => {
-                    if let Some(role) = rest
-                        .iter()
-                        .find(|word| word.contains("role:master") || word.contains("role:slave"))
-                    {
-                        route.purpose = if role.contains("role:master") == rest.contains(&"!") {
-                            Purpose::Reads
-                        } else {
-                            Purpose::Writes
-                        };
-                    }
-                }
-                _ => {}
-            }
-        }
-        let leads_here = |line: &Vec<&str>| matches!(line.as_slice(), ["listen" | "default_backend" | "use_backend", to, ..] if to == name);
-        for line in sections.iter().copied().filter(|front| front.iter().any(leads_here)).flatten()
-        {
-            if let ["bind", addresses, options @ ..] = line.as_slice() {
-                route.ports.extend(
-                    addresses
-                        .split(',')
-                        .filter_map(listening_port)
-                        .map(|port| (port, options.contains(&"ssl"))),
-                );
-            }
-        }
-        routes.push(route);
+        let frontends = sections.iter().filter(|other| uses_backend(other, name));
+        routes.push(Route {
+            ports: frontends.flat_map(|frontend| bound_ports(frontend)).collect(),
+            upstreams: backend_servers(section),
+            purpose: purpose_from_health_check(section).unwrap_or_else(|| Purpose::from_name(name)),
+        });
     }
     routes
 }
 
-/// One route for each pool.
-fn twemproxy(config: &Value) -> Vec<Route> {
-    let route = |(name, pool): (&String, &Value)| Route {
-        ports: listening_port(text(pool, "/listen"))
-            .map(|port| (port, false))
-            .into_iter()
-            .collect(),
-        upstreams: list(pool, "/servers")
+/// Whether a HAProxy section sends connections to this backend. A `listen` section is its own
+/// backend.
+fn uses_backend(section: &[Vec<&str>], backend: &str) -> bool {
+    section.iter().any(|line| match line.as_slice() {
+        ["listen" | "default_backend" | "use_backend", target, ..] => *target == backend,
+        _ => false,
+    })
+}
+
+/// Returns the ports in the `bind` lines of a HAProxy section.
+fn bound_ports(section: &[Vec<&str>]) -> Vec<ListeningPort> {
+    let mut ports = Vec::new();
+    for line in section {
+        let ["bind", addresses, options @ ..] = line.as_slice() else { continue };
+        for port in addresses.split(',').filter_map(listening_port) {
+            ports.push(ListeningPort { number: port, terminates_tls: options.contains(&"ssl") });
+        }
+    }
+    ports
+}
+
+/// Returns the addresses in the `server` and `server-template` lines of a HAProxy section.
+fn backend_servers(section: &[Vec<&str>]) -> Vec<Upstream> {
+    let is_tls_default =
+        section.iter().any(|line| line[0] == "default-server" && line.contains(&"ssl"));
+
+    let mut upstreams = Vec::new();
+    for line in section {
+        if let ["server", _, address, ..] | ["server-template", _, _, address, ..] = line.as_slice()
+        {
+            upstreams.push(Upstream::parse(address, is_tls_default || line.contains(&"ssl")));
+        }
+    }
+    upstreams
+}
+
+/// Derives the purpose of a HAProxy backend from the last `tcp-check expect` that tests the role of
+/// a server. Returns `None` if there is no such check.
+fn purpose_from_health_check(section: &[Vec<&str>]) -> Option<Purpose> {
+    let is_role = |word: &&&str| word.contains("role:master") || word.contains("role:slave");
+    for line in section.iter().rev() {
+        let ["tcp-check", "expect", condition @ ..] = line.as_slice() else { continue };
+        let Some(role) = condition.iter().find(is_role) else { continue };
+
+        let is_negated = condition.contains(&"!");
+        let expects_master = role.contains("role:master") != is_negated;
+        return Some(if expects_master { Purpose::Writes } else { Purpose::Reads });
+    }
+    None
+}
+
+/// Returns one route for each pool.
+fn twemproxy_routes(config: &Value) -> Vec<Route> {
+    let Some(pools) = config.as_object() else { return Vec::new() };
+
+    let mut routes = Vec::new();
+    for (name, pool) in pools {
+        let ports = match listening_port(text(pool, "/listen")) {
+            Some(port) => vec![ListeningPort { number: port, terminates_tls: false }],
+            None => Vec::new(),
+        };
+        let upstreams = list(pool, "/servers")
             .iter()
             .filter_map(Value::as_str)
             .map(|address| Upstream::parse(address, false))
-            .collect(),
-        purpose: Purpose::of_name(name),
-    };
-    config.as_object().into_iter().flatten().map(route).collect()
+            .collect();
+        routes.push(Route { ports, upstreams, purpose: Purpose::from_name(name) });
+    }
+    routes
 }
 
-/// One route for each static cluster.
-fn envoy(config: &Value) -> Vec<Route> {
-    let route = |cluster: &Value| {
+/// Returns one route for each static cluster.
+fn envoy_routes(config: &Value) -> Vec<Route> {
+    let listeners = list(config, "/static_resources/listeners");
+
+    let mut routes = Vec::new();
+    for cluster in list(config, "/static_resources/clusters") {
         let name = text(cluster, "/name");
-        let port = |listener: &Value| {
-            let mut texts = Vec::new();
-            every_text(&listener["filter_chains"], &mut texts);
-            let port = number(&listener["address"]["socket_address"]["port_value"])
-                .filter(|_| texts.contains(&name))?;
-            Some((port, has(listener, "/filter_chains/0/transport_socket")))
-        };
-        let upstream = |endpoint: &Value| {
-            let address = &endpoint["endpoint"]["address"]["socket_address"];
-            Upstream {
-                port: number(&address["port_value"]),
-                ..Upstream::parse(text(address, "/address"), has(cluster, "/transport_socket"))
-            }
-        };
-        Route {
-            ports: list(config, "/static_resources/listeners").iter().filter_map(port).collect(),
-            upstreams: list(cluster, "/load_assignment/endpoints")
-                .iter()
-                .flat_map(|it| list(it, "/lb_endpoints"))
-                .map(upstream)
-                .collect(),
-            purpose: Purpose::of_name(name),
-        }
-    };
-    list(config, "/static_resources/clusters").iter().map(route).collect()
+        routes.push(Route {
+            ports: listeners.iter().filter_map(|listener| envoy_port(listener, name)).collect(),
+            upstreams: envoy_upstreams(cluster),
+            purpose: Purpose::from_name(name),
+        });
+    }
+    routes
 }
 
-/// A proxy with one port, which the `setting` names. Every other `host:port` may be an upstream.
-fn single_route(config: &str, setting: &str, default: u16) -> Route {
-    let all: Vec<&str> =
+/// Returns the port of an Envoy listener, or `None` if its filters do not name the cluster.
+fn envoy_port(listener: &Value, cluster_name: &str) -> Option<ListeningPort> {
+    let mut filter_texts = Vec::new();
+    every_text(&listener["filter_chains"], &mut filter_texts);
+    if !filter_texts.contains(&cluster_name) {
+        return None;
+    }
+
+    Some(ListeningPort {
+        number: number(&listener["address"]["socket_address"]["port_value"])?,
+        terminates_tls: has(listener, "/filter_chains/0/transport_socket"),
+    })
+}
+
+fn envoy_upstreams(cluster: &Value) -> Vec<Upstream> {
+    let tls = has(cluster, "/transport_socket");
+
+    let mut upstreams = Vec::new();
+    for group in list(cluster, "/load_assignment/endpoints") {
+        for endpoint in list(group, "/lb_endpoints") {
+            let address = &endpoint["endpoint"]["address"]["socket_address"];
+            upstreams.push(Upstream {
+                port: number(&address["port_value"]),
+                ..Upstream::parse(text(address, "/address"), tls)
+            });
+        }
+    }
+    upstreams
+}
+
+/// Returns the route of a proxy that has one port, which follows the word `port_setting`. Every
+/// `host:port` in the configuration may be an upstream.
+fn single_route(config: &str, port_setting: &str, default_port: u16) -> Route {
+    let tokens: Vec<&str> =
         config.lines().flat_map(words).flat_map(|word| word.split(['=', ','])).collect();
-    let settings = all
+
+    let is_port_setting =
+        |name: &str| name.trim_start_matches('-').to_lowercase().starts_with(port_setting);
+    let port = tokens
         .windows(2)
-        .filter(|pair| pair[0].trim_start_matches('-').to_lowercase().starts_with(setting));
-    let port = settings.rev().find_map(|pair| listening_port(pair[1])).unwrap_or(default);
-    let upstreams = all
+        .rev()
+        .filter(|pair| is_port_setting(pair[0]))
+        .find_map(|pair| listening_port(pair[1]))
+        .unwrap_or(default_port);
+
+    let upstreams = tokens
         .iter()
-        .map(|word| Upstream::parse(word, false))
+        .map(|token| Upstream::parse(token, false))
         .filter(|upstream| upstream.port.is_some())
         .collect();
-    Route { ports: vec![(port, false)], upstreams, purpose: Purpose::Writes }
+    Route {
+        ports: vec![ListeningPort { number: port, terminates_tls: false }],
+        upstreams,
+        purpose: Purpose::Writes,
+    }
 }

@@ -1,10 +1,10 @@
-//! Knows the web consoles and tunnels through which the outside can use Redis, and reads which
-//! addresses they are given.
+//! Recognizes the web consoles and tunnels through which Redis can be reached from outside, and
+//! reads which addresses they connect to.
 
-use super::{config::Upstream, program, texts_with_variables};
+use super::{config::Upstream, program, runs_any_of, texts_with_variables};
 use crate::manifest::{Container, Index};
 
-/// Each with the ports that it opens by default.
+/// The web consoles, each with the ports that it opens by default.
 const CONSOLES: [(&str, &[u16]); 6] = [
     ("redis-commander", &[8081]),
     ("redisinsight", &[5540, 8001]),
@@ -13,90 +13,99 @@ const CONSOLES: [(&str, &[u16]); 6] = [
     ("p3x-redis-ui", &[7843]),
     ("webdis", &[7379]),
 ];
-/// They connect outwards, and so need no open port.
+
+/// Tunnel clients. They connect outwards, and so need no open port.
 const TUNNELS: [&str; 7] =
     ["cloudflared", "ngrok", "frpc", "inlets", "chisel", "rathole", "autossh"];
-/// These also forward in the other direction.
-const TWO_WAY_TUNNELS: [(&str, ()); 2] = [("chisel", ()), ("autossh", ())];
-/// How the variables begin that a tunnel reads. Others may come from an env file that it shares
-/// with an application.
+
+/// Tunnels that can also forward from the inside to the outside.
+const TWO_WAY_TUNNELS: [&str; 2] = ["chisel", "autossh"];
+
+/// The prefixes of the variables that a tunnel reads. Its other variables may come from an env file
+/// that it shares with an application.
 const TUNNEL_VARIABLES: [&str; 3] = ["TUNNEL_", "NGROK_", "FRP_"];
 
-/// The ports of a container that is a web console.
+/// Returns the default and the declared ports of a web console, or `None` for any other container.
 pub(super) fn console_ports(container: &Container<'_>) -> Option<Vec<u16>> {
-    Some([program(container, &CONSOLES)?, container.ports().as_slice()].concat())
+    let mut ports = program(container, &CONSOLES)?.to_vec();
+    ports.extend(container.ports());
+    Some(ports)
 }
 
 pub(crate) fn is_tunnel(container: &Container<'_>) -> bool {
-    program(container, &TUNNELS.map(|name| (name, ()))).is_some()
+    runs_any_of(container, &TUNNELS)
 }
 
-/// Each word that may be a host; `None` if the console is given no address, and its users enter
-/// one.
+/// Returns each word of a console's configuration that may be a host. Returns `None` if no address
+/// is configured, so that the console's users enter one.
 pub(super) fn console_hosts(config: &str) -> Option<Vec<Upstream>> {
     let config = config.to_lowercase();
-    let is_address = |line: &&str| {
-        line.contains("redis")
-            && (line.contains("host") || line.contains("://"))
-            && !line.contains("0.0.0.0")
-    };
-    let lines: Vec<&str> = config.lines().filter(is_address).collect();
+    let lines: Vec<&str> = config.lines().filter(|line| has_redis_address(line)).collect();
+    if lines.is_empty() {
+        return None;
+    }
+
     let hosts = lines
-        .iter()
-        .copied()
+        .into_iter()
         .flat_map(without_labels)
         .flat_map(|part| part.split("redis://"))
         .flat_map(words);
-    (!lines.is_empty())
-        .then(|| hosts.map(|host| Upstream { host: host.into(), port: None, tls: false }).collect())
+    Some(hosts.map(|host| Upstream { host: host.into(), port: None, tls: false }).collect())
 }
 
-/// The parts of a line that may hold a host. Redis Commander takes a list of `LABEL:HOST:PORT`.
+fn has_redis_address(line: &str) -> bool {
+    let has_address = line.contains("host") || line.contains("://");
+    has_address && line.contains("redis") && !line.contains("0.0.0.0")
+}
+
+/// Returns the parts of a line that may hold a host. Redis Commander takes a list of
+/// `LABEL:HOST:PORT`, whose labels are no hosts.
 fn without_labels(line: &str) -> Vec<&str> {
     let Some(list) = line.strip_prefix("redis_hosts=") else { return vec![line] };
     list.split(',')
-        .map(|entry| {
-            entry.split(':').nth(1).filter(|host| host.parse::<u16>().is_err()).unwrap_or(entry)
+        .map(|entry| match entry.split(':').nth(1) {
+            Some(host) if host.parse::<u16>().is_err() => host,
+            _ => entry,
         })
         .collect()
 }
 
-/// The addresses to which a tunnel leads connections from the outside.
+/// Returns the addresses to which a tunnel forwards connections from the outside.
 pub(super) fn routes_of_tunnel(set: &Index<'_>, container: &Container<'_>) -> Vec<Upstream> {
     let is_setting = |name: &str| TUNNEL_VARIABLES.iter().any(|prefix| name.starts_with(prefix));
     let config = texts_with_variables(set, container, is_setting).join("\n");
-    if program(container, &TWO_WAY_TUNNELS).is_none() {
+    if !runs_any_of(container, &TWO_WAY_TUNNELS) {
         return tunnel_addresses(&config);
     }
 
+    // Only a reverse forward lets connections in: `-R` for ssh, and `R:` for chisel.
     let config = config.replace("-R ", "-R");
-    let reverse =
+    let reverse_forwards =
         config.split_whitespace().filter(|word| word.starts_with("-R") || word.starts_with("R:"));
-    reverse.flat_map(tunnel_addresses).collect()
+    reverse_forwards.flat_map(tunnel_addresses).collect()
 }
 
-/// Each port with the word before it.
+/// Returns an address for each port number in the configuration. The word before it is the host.
 fn tunnel_addresses(config: &str) -> Vec<Upstream> {
     let config = config.to_lowercase();
     let lines = config.lines().filter_map(|line| line.split('#').next());
+    // A key such as `localPort` or `--ports` may stand between a host and its port.
     let words: Vec<&str> = lines
         .flat_map(words)
         .filter(|word| !word.ends_with("port") && !word.ends_with("ports"))
         .collect();
 
-    let mut all = Vec::new();
+    let mut addresses = Vec::new();
     for pair in words.windows(2) {
+        let Ok(port) = pair[1].parse::<u16>() else { continue };
         // `ngrok tcp 6379` means this host.
         let host = if pair[0] == "tcp" { "localhost" } else { pair[0] };
-        all.extend(pair[1].parse().ok().map(|port| Upstream {
-            host: host.into(),
-            port: Some(port),
-            tls: false,
-        }));
+        addresses.push(Upstream { host: host.into(), port: Some(port), tls: false });
     }
-    all
+    addresses
 }
 
+/// Splits a line at each character that cannot be part of a host name.
 fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split(|letter: char| !letter.is_alphanumeric() && !"-._".contains(letter))
         .filter(|word| !word.is_empty())

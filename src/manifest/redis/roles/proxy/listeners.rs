@@ -1,13 +1,16 @@
-//! Finds every port at which a connection ends up in Redis: its own, and those of the proxies and
-//! relays before it.
+//! Finds every port at which a connection ends up in Redis: the server's own ports, and those of
+//! the proxies and relays in front of it.
 
-use super::{config::Upstream, gateways, is_host_of, kind, program, texts};
+use super::{
+    config::Upstream, gateways, is_host_of, kind, long_running_containers, program, runs_any_of,
+    texts,
+};
 use crate::manifest::{
     Container, Index, Workload, mentions_redis,
     roles::{ContainerId, Server, around},
 };
 
-/// Programs that forward plain TCP, with the words that mark the lines of their addresses.
+/// Programs that forward plain TCP, with the keywords of the lines that hold their addresses.
 const RELAYS: [(&str, &[&str]); 4] = [
     ("socat", &["listen", "l"]),
     ("stunnel", &["accept", "connect"]),
@@ -17,10 +20,11 @@ const RELAYS: [(&str, &[&str]); 4] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ListenerKind {
-    /// A server, or a proxy that passes its protocol on.
+    /// A server, or a proxy that passes the Redis protocol on.
     Direct,
+    /// A web console.
     Console,
-    /// It takes its connections from a server outside.
+    /// A tunnel, which gets its connections from a server outside.
     Tunnel,
 }
 
@@ -29,73 +33,90 @@ pub(crate) enum ListenerKind {
 pub(crate) struct Listener {
     pub(crate) id: ContainerId,
     pub(crate) kind: ListenerKind,
-    /// Empty if the manifests do not show them.
+    /// Empty if the manifests do not show the ports.
     pub(crate) ports: Vec<u16>,
-    /// Each of the ports is known to lead to Redis.
+    /// Whether each of the ports is known to lead to Redis.
     pub(crate) is_certain: bool,
 }
 
 impl Listener {
-    /// These servers, and whatever forwards to them, directly or through other proxies.
+    /// Returns these servers and the proxies that forward to them, directly or through other
+    /// proxies.
     pub(crate) fn all(set: &Index<'_>, servers: &[&Server]) -> Vec<Self> {
-        Self::before(set, servers, |kind| kind == ListenerKind::Direct)
+        Self::leading_to(set, servers, |kind| kind == ListenerKind::Direct)
     }
 
-    /// The same with web consoles and tunnels.
+    /// Like [`Self::all`], but also returns web consoles and tunnels.
     pub(crate) fn with_gateways(set: &Index<'_>, servers: &[&Server]) -> Vec<Self> {
-        Self::before(set, servers, |_| true)
+        Self::leading_to(set, servers, |_| true)
     }
 
-    fn before(set: &Index<'_>, servers: &[&Server], counts: fn(ListenerKind) -> bool) -> Vec<Self> {
-        let containers =
-            set.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
-        let mut routes: Vec<Forward<'_>> = containers
-            .filter(|container| !container.init)
-            .flat_map(|one| forwards(set, &one))
+    fn leading_to(
+        set: &Index<'_>,
+        servers: &[&Server],
+        is_wanted: fn(ListenerKind) -> bool,
+    ) -> Vec<Self> {
+        let mut rules: Vec<ForwardingRule<'_>> = long_running_containers(set)
+            .iter()
+            .flat_map(|container| forwarding_rules(set, container))
             .collect();
-        routes.retain(|route| counts(route.listener.kind));
-        let mut all: Vec<Self> = servers.iter().map(|server| Self::of_server(server)).collect();
+        rules.retain(|rule| is_wanted(rule.listener.kind));
 
+        // Search outwards from the servers. Each new listener may be the backend of another.
+        let mut listeners: Vec<Self> =
+            servers.iter().map(|server| Self::for_server(server)).collect();
         let mut next = 0;
-        while let Some(backend) = all.get(next).cloned() {
-            for route in routes.extract_if(.., |route| route.leads_to(set, &backend)) {
-                all.push(Self {
-                    is_certain: route.listener.is_certain && backend.is_certain,
-                    ..route.listener
-                });
+        while let Some(backend) = listeners.get(next).cloned() {
+            for rule in rules.extract_if(.., |rule| rule.leads_to(set, &backend)) {
+                let is_certain = rule.listener.is_certain && backend.is_certain;
+                listeners.push(Self { is_certain, ..rule.listener });
             }
             next += 1;
         }
-        all
+        listeners
     }
 
-    fn of_server(server: &Server) -> Self {
+    fn for_server(server: &Server) -> Self {
         let mut ports = vec![server.port];
-        ports.extend(server.tls.as_ref().map(|tls| tls.port));
+        if let Some(tls) = &server.tls {
+            ports.push(tls.port);
+        }
         ports.retain(|port| *port != 0);
         Self { id: server.id.clone(), kind: ListenerKind::Direct, ports, is_certain: true }
     }
 
+    /// Whether it listens on this port, or its ports are unknown.
     pub(crate) fn may_have(&self, port: u16) -> bool {
         self.ports.is_empty() || self.ports.contains(&port)
     }
 }
 
-/// Ports of a proxy, and the addresses behind them.
-struct Forward<'s> {
+/// Ports of a proxy, relay, console or tunnel, and the addresses behind them.
+struct ForwardingRule<'s> {
     workload: Workload<'s>,
     listener: Listener,
-    /// `None` if the manifests do not show them.
+    /// `None` if the manifests do not show the addresses.
     upstreams: Option<Vec<Upstream>>,
 }
 
-impl Forward<'_> {
+impl<'s> ForwardingRule<'s> {
+    fn new(
+        container: &Container<'s>,
+        kind: ListenerKind,
+        ports: Vec<u16>,
+        is_certain: bool,
+        upstreams: Option<Vec<Upstream>>,
+    ) -> Self {
+        let listener = Listener { id: ContainerId::of(container), kind, ports, is_certain };
+        Self { workload: container.workload, listener, upstreams }
+    }
+
     fn leads_to(&self, set: &Index<'_>, backend: &Listener) -> bool {
         let Some(upstreams) = &self.upstreams else {
-            let own = self.workload.object;
-            let is_likely = own.namespace() == backend.id.workload.namespace
-                && mentions_redis(&own.json.to_string());
-            return is_likely || own.key() == backend.id.workload;
+            let proxy = self.workload.object;
+            let is_likely = proxy.namespace() == backend.id.workload.namespace
+                && mentions_redis(&proxy.json.to_string());
+            return is_likely || proxy.key() == backend.id.workload;
         };
 
         let Some(workload) = set.get(&backend.id.workload).and_then(Workload::of) else {
@@ -104,93 +125,94 @@ impl Forward<'_> {
         let services =
             backend.ports.iter().flat_map(|port| around::services(set, &workload, *port, false));
         let service_ports: Vec<u16> = services.map(|service| service.port).collect();
-        let has_port = |upstream: &&Upstream| {
-            upstream.port.is_none_or(|port| backend.may_have(port) || service_ports.contains(&port))
-        };
+        let is_backend_port = |port: u16| backend.may_have(port) || service_ports.contains(&port);
+
         upstreams
             .iter()
-            .filter(has_port)
+            .filter(|upstream| upstream.port.is_none_or(is_backend_port))
             .any(|upstream| is_host_of(set, &self.workload, upstream, &backend.id.workload))
     }
 }
 
-fn forwards<'s>(set: &Index<'_>, container: &Container<'s>) -> Vec<Forward<'s>> {
-    let of_kind = |kind, ports, is_certain, upstreams| Forward {
-        workload: container.workload,
-        listener: Listener { id: ContainerId::of(container), kind, ports, is_certain },
-        upstreams,
-    };
-    let forward =
-        |ports, is_certain, upstreams| of_kind(ListenerKind::Direct, ports, is_certain, upstreams);
+/// Returns the rules of a console, tunnel, proxy or relay. Any other container has none.
+fn forwarding_rules<'s>(set: &Index<'_>, container: &Container<'s>) -> Vec<ForwardingRule<'s>> {
+    use ListenerKind::{Console, Direct, Tunnel};
 
     if let Some(ports) = gateways::console_ports(container) {
         let hosts = gateways::console_hosts(&texts(set, container).join("\n"));
-        return vec![of_kind(ListenerKind::Console, ports, hosts.is_some(), hosts)];
+        let is_certain = hosts.is_some();
+        return vec![ForwardingRule::new(container, Console, ports, is_certain, hosts)];
     }
     if gateways::is_tunnel(container) {
         let addresses = gateways::routes_of_tunnel(set, container);
-        return vec![of_kind(ListenerKind::Tunnel, Vec::new(), true, Some(addresses))];
+        return vec![ForwardingRule::new(container, Tunnel, Vec::new(), true, Some(addresses))];
     }
 
-    let mut all = Vec::new();
-    if let Some(kind) = kind(container) {
-        for route in kind.routes(&texts(set, container)) {
-            let ports: Vec<u16> = route.ports.iter().map(|(port, _)| *port).collect();
-            all.push(forward(ports, !route.ports.is_empty(), Some(route.upstreams)));
+    let mut rules = Vec::new();
+    if let Some(proxy_kind) = kind(container) {
+        for route in proxy_kind.routes(&texts(set, container)) {
+            let ports: Vec<u16> = route.ports.iter().map(|port| port.number).collect();
+            let is_certain = !ports.is_empty();
+            let upstreams = Some(route.upstreams);
+            rules.push(ForwardingRule::new(container, Direct, ports, is_certain, upstreams));
         }
     } else if let Some(keywords) = program(container, &RELAYS) {
         let (ports, upstreams) = relay_addresses(&texts(set, container).join("\n"), keywords);
-        // With several ports, it is not read which one leads where.
+        // With several ports, we do not know which one leads where.
         let is_certain = ports.len() == 1;
-        all.push(forward(ports, is_certain, Some(upstreams)));
+        rules.push(ForwardingRule::new(container, Direct, ports, is_certain, Some(upstreams)));
     } else {
-        return all;
+        return Vec::new();
     }
 
-    // nginx is usually a web server.
-    let is_unknown = all
+    // A proxy without a known upstream may still lead to Redis. nginx is usually a web server.
+    let has_known_upstream = rules
         .iter()
-        .flat_map(|route| route.upstreams.iter().flatten())
-        .all(|upstream| upstream.host.starts_with('$'));
-    if is_unknown && program(container, &[("nginx", ())]).is_none() {
-        return vec![forward(Vec::new(), false, None)];
+        .filter_map(|rule| rule.upstreams.as_ref())
+        .flatten()
+        .any(|upstream| !upstream.host.starts_with('$'));
+    if !has_known_upstream && !runs_any_of(container, &["nginx"]) {
+        return vec![ForwardingRule::new(container, Direct, Vec::new(), false, None)];
     }
-    all
+    rules
 }
 
-/// The listening ports and the other addresses, in the lines that have one of the keywords.
+/// Returns a relay's listening ports and its upstreams, from the lines that have one of the
+/// keywords.
 fn relay_addresses(config: &str, keywords: &[&str]) -> (Vec<u16>, Vec<Upstream>) {
     let mut ports = Vec::new();
     let mut upstreams = Vec::new();
     for line in config.to_lowercase().lines().filter_map(|line| line.split('#').next()) {
-        if !line.split(|letter: char| !letter.is_alphabetic()).any(|word| keywords.contains(&word))
-        {
+        let has_keyword =
+            line.split(|letter: char| !letter.is_alphabetic()).any(|word| keywords.contains(&word));
+        if !has_keyword {
             continue;
         }
 
-        let mut is_listening = false;
-        let mut host = "";
-        for word in line
+        let words = line
             .split(|letter: char| !letter.is_alphanumeric() && !"-._$".contains(letter))
-            .filter(|word| !word.is_empty())
-        {
+            .filter(|word| !word.is_empty());
+        let mut expects_listening_port = false;
+        let mut host = "";
+        for word in words {
             match word.parse::<u16>() {
-                Ok(port) if is_listening => {
+                Ok(port) if expects_listening_port => {
                     ports.push(port);
-                    is_listening = false;
+                    expects_listening_port = false;
                 }
                 Ok(port) => {
                     upstreams.push(Upstream { host: host.into(), port: Some(port), tls: false });
                 }
                 Err(_) => {
-                    is_listening |=
-                        ["listen", "accept", "tcp-l"].iter().any(|end| word.ends_with(end));
+                    expects_listening_port |=
+                        ["listen", "accept", "tcp-l"].iter().any(|ending| word.ends_with(ending));
                     // In stunnel, `connect = 6379` means this host.
                     host = if word == "connect" { "localhost" } else { word };
                 }
             }
         }
     }
+
     ports.sort_unstable();
     ports.dedup();
     (ports, upstreams)

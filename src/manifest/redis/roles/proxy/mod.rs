@@ -22,65 +22,93 @@ pub(crate) struct Proxy {
     /// The Services that lead to its Redis ports, the one for writes first. Empty if none is for
     /// writes.
     pub(crate) services: Vec<ServicePort>,
-    /// The Redis or Sentinel workloads that it names.
+    /// The Redis or Sentinel workloads that its configuration names.
     pub(crate) backends: Vec<ObjectKey>,
 }
 
 impl Roles {
-    /// The proxies whose configuration names a Redis or a Sentinel of the set.
+    /// Returns the proxies whose configuration names a Redis or a Sentinel of the set.
     pub(crate) fn proxies(&self, set: &Index<'_>) -> Vec<Proxy> {
-        let containers =
-            set.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
-        containers
-            .filter(|container| !container.init)
-            .filter_map(|container| self.proxy(set, &container))
+        long_running_containers(set)
+            .iter()
+            .filter_map(|container| self.describe_proxy(set, container))
             .collect()
     }
 
-    fn proxy(&self, set: &Index<'_>, container: &Container<'_>) -> Option<Proxy> {
-        let (kind, workload) = (kind(container)?, &container.workload);
-        let (mut services, mut backends) = (Vec::new(), Vec::new());
-        for route in kind.routes(&texts(set, container)) {
-            let mut tls = None;
+    /// Returns `None` if the container is no proxy, or forwards to no server of the set.
+    fn describe_proxy(&self, set: &Index<'_>, container: &Container<'_>) -> Option<Proxy> {
+        let proxy_kind = kind(container)?;
+        let workload = &container.workload;
+
+        let mut services = Vec::new();
+        let mut backends = Vec::new();
+        for route in proxy_kind.routes(&texts(set, container)) {
+            // Whether clients must speak TLS to the server through the proxy. `None` if the route
+            // does not take them to a Redis.
+            let mut tls_passthrough = None;
             for upstream in &route.upstreams {
-                for server in self.servers().filter(|server| names(set, workload, upstream, server))
-                {
+                for server in self.servers() {
+                    if !leads_to_server(set, workload, upstream, server) {
+                        continue;
+                    }
                     if !backends.contains(&server.id.workload) {
                         backends.push(server.id.workload.clone());
                     }
-                    if kind.asks_sentinels()
-                        || self.redis.iter().any(|redis| redis.server.id == server.id)
-                    {
-                        let needs_tls = server
-                            .tls
-                            .as_ref()
-                            .is_some_and(|tls| server.port == 0 || upstream.port == Some(tls.port));
-                        tls = Some(needs_tls && !upstream.tls);
+
+                    let is_redis = self.redis.iter().any(|redis| redis.server.id == server.id);
+                    if is_redis || proxy_kind.asks_sentinels() {
+                        tls_passthrough = Some(requires_tls(server, upstream) && !upstream.tls);
                     }
                 }
             }
-            let Some(passes_tls) = tls else { continue };
-            for (port, ends_tls) in route.ports {
-                services.extend(
-                    around::services(set, workload, port, ends_tls || passes_tls)
-                        .into_iter()
-                        .map(|it| (route.purpose, it)),
-                );
+
+            let Some(tls_passthrough) = tls_passthrough else { continue };
+            for port in &route.ports {
+                let tls = port.terminates_tls || tls_passthrough;
+                for service in around::services(set, workload, port.number, tls) {
+                    services.push((route.purpose, service));
+                }
             }
         }
-        services.sort_by_key(|(purpose, service)| (*purpose, service.headless));
-        let mut unique = Vec::new();
-        for (purpose, service) in services {
-            if !unique.contains(&service) && (purpose != Purpose::Reads || !unique.is_empty()) {
-                unique.push(service);
-            }
+
+        if backends.is_empty() {
+            return None;
         }
-        (!backends.is_empty()).then(|| Proxy {
-            id: ContainerId::of(container),
-            services: unique,
-            backends,
-        })
+        Some(Proxy { id: ContainerId::of(container), services: writes_first(services), backends })
     }
+}
+
+/// Whether the server expects TLS at the port to which the proxy connects.
+fn requires_tls(server: &Server, upstream: &Upstream) -> bool {
+    let Some(tls) = &server.tls else { return false };
+    server.port == 0 || upstream.port == Some(tls.port)
+}
+
+/// Orders the Services as a client that writes prefers them, and removes duplicates. Returns none
+/// if all are for reads.
+fn writes_first(mut services: Vec<(Purpose, ServicePort)>) -> Vec<ServicePort> {
+    if services.iter().all(|(purpose, _)| *purpose == Purpose::Reads) {
+        return Vec::new();
+    }
+
+    services.sort_by_key(|(purpose, service)| (*purpose, service.headless));
+    let mut unique = Vec::new();
+    for (_, service) in services {
+        if !unique.contains(&service) {
+            unique.push(service);
+        }
+    }
+    unique
+}
+
+/// Returns all containers except init containers and those of Jobs and CronJobs.
+fn long_running_containers<'s>(set: &Index<'s>) -> Vec<Container<'s>> {
+    set.all
+        .workloads()
+        .filter(Workload::lasts)
+        .flat_map(|workload| workload.containers())
+        .filter(|container| !container.init)
+        .collect()
 }
 
 fn command_line(container: &Container<'_>) -> String {
@@ -89,88 +117,119 @@ fn command_line(container: &Container<'_>) -> String {
     words.filter_map(|word| word.as_str()).collect::<Vec<_>>().join(" ")
 }
 
+/// Returns the proxy that the container runs, if any.
 fn kind(container: &Container<'_>) -> Option<Kind> {
     program(container, &Kind::PROGRAMS)
 }
 
-/// The entry for the first of these programs that its image or its command names.
-fn program<T: Copy>(container: &Container<'_>, known: &[(&str, T)]) -> Option<T> {
-    let (image, command) = (container.image().base().replace('_', "-"), command_line(container));
-    let programs: Vec<&str> =
-        command.split_whitespace().filter_map(|word| word.rsplit('/').next()).collect();
-    let found = known.iter().find(|(name, _)| image.contains(name) || programs.contains(name));
-    found.filter(|_| !image.contains("exporter")).map(|(_, kind)| *kind)
+/// Looks the container up in a table of programs, and returns the value of the first program that
+/// it runs.
+fn program<T: Copy>(container: &Container<'_>, table: &[(&str, T)]) -> Option<T> {
+    let names: Vec<&str> = table.iter().map(|(name, _)| *name).collect();
+    let (_, value) = table[position_of_program(container, &names)?];
+    Some(value)
 }
 
-/// The texts that may hold the configuration, with known variables filled in. An init container
-/// often copies it into place.
+fn runs_any_of(container: &Container<'_>, names: &[&str]) -> bool {
+    position_of_program(container, names).is_some()
+}
+
+/// Returns the index of the first name that is in the container's image name or on its command
+/// line. A metrics exporter, such as `haproxy-exporter`, matches no name.
+fn position_of_program(container: &Container<'_>, names: &[&str]) -> Option<usize> {
+    let image = container.image().base().replace('_', "-");
+    if image.contains("exporter") {
+        return None;
+    }
+
+    let command = command_line(container);
+    let programs: Vec<&str> =
+        command.split_whitespace().filter_map(|word| word.rsplit('/').next()).collect();
+    names.iter().position(|name| image.contains(name) || programs.contains(name))
+}
+
+/// Returns the texts that may hold a proxy's configuration: variables as `NAME=value`, mounted
+/// files and command lines, with known variables expanded.
+///
+/// Those of the init containers are included, because one often copies the configuration into
+/// place.
 fn texts(set: &Index<'_>, proxy: &Container<'_>) -> Vec<String> {
     texts_with_variables(set, proxy, |_| true)
 }
 
-/// `is_setting` selects the variables that the program reads itself.
+/// Like [`texts`], but lists only the variables that `is_setting` selects: those that the program
+/// reads itself.
 fn texts_with_variables(
     set: &Index<'_>,
     proxy: &Container<'_>,
     is_setting: fn(&str) -> bool,
 ) -> Vec<String> {
-    let mut all = Vec::new();
-    for container in
-        proxy.workload.containers().filter(|other| other.init || other.pointer == proxy.pointer)
-    {
-        let mut texts: Vec<String> =
+    let containers =
+        proxy.workload.containers().filter(|other| other.init || other.pointer == proxy.pointer);
+
+    let mut all_texts = Vec::new();
+    for container in containers {
+        let mut container_texts: Vec<String> =
             mounted::files(set, &container).into_iter().map(|file| file.content).collect();
-        texts.push(command_line(&container));
+        container_texts.push(command_line(&container));
+
         for variable in environment::variables(set, &container) {
-            let (name, Some(value)) = (variable.name, variable.value) else { continue };
-            for text in &mut texts {
+            let Some(value) = variable.value else { continue };
+            let name = variable.name;
+            for text in &mut container_texts {
                 *text = text
                     .replace(&format!("${{{name}}}"), &value)
                     .replace(&format!("$({name})"), &value);
             }
             if is_setting(&name) {
-                all.push(format!("{name}={value}"));
+                all_texts.push(format!("{name}={value}"));
             }
         }
-        all.extend(texts);
+        all_texts.extend(container_texts);
     }
-    all
+    all_texts
 }
 
 /// Whether an address in the proxy's configuration leads to the server.
-fn names(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, server: &Server) -> bool {
-    let mut ports = server
-        .services
-        .iter()
-        .map(|service| service.port)
-        .chain([server.port])
-        .chain(server.tls.as_ref().map(|tls| tls.port));
-    if upstream.port.is_some_and(|port| !ports.any(|own| own == port)) {
-        return false;
-    }
-    is_host_of(set, proxy, upstream, &server.id.workload)
+fn leads_to_server(
+    set: &Index<'_>,
+    proxy: &Workload<'_>,
+    upstream: &Upstream,
+    server: &Server,
+) -> bool {
+    upstream.port.is_none_or(|port| is_port_of(server, port))
+        && is_host_of(set, proxy, upstream, &server.id.workload)
 }
 
-/// Whether the host of such an address is a pod of this workload.
+/// Whether the server or one of its Services has this port.
+fn is_port_of(server: &Server, port: u16) -> bool {
+    server.port == port
+        || server.tls.as_ref().is_some_and(|tls| tls.port == port)
+        || server.services.iter().any(|service| service.port == port)
+}
+
+/// Whether the upstream's host, as the proxy resolves it, is a pod of this workload.
 fn is_host_of(
     set: &Index<'_>,
     proxy: &Workload<'_>,
     upstream: &Upstream,
     workload: &ObjectKey,
 ) -> bool {
-    if ["localhost", "127.0.0.1"].contains(&upstream.host.as_str()) {
+    let host = upstream.host.as_str();
+    if ["localhost", "127.0.0.1"].contains(&host) {
         return proxy.object.key() == *workload;
     }
     let Some(workload) = set.get(workload).and_then(Workload::of) else { return false };
-    // `server.services` leaves out the Services of single pods.
-    set.selectors("Service", &workload).any(|service| {
-        let address = service.str_at("/spec/clusterIP");
-        let is_named = clients::leads_to(
-            &upstream.host,
-            &service.key(),
-            address == Some("None"),
-            proxy.object.namespace(),
-        );
-        (address == Some(upstream.host.as_str()) || is_named) && index::leads_to(service, &workload)
-    })
+
+    // `Server::services` cannot be used here, because it leaves out the Services of single pods.
+    for service in set.selectors("Service", &workload) {
+        let cluster_ip = service.str_at("/spec/clusterIP");
+        let is_headless = cluster_ip == Some("None");
+        let is_named =
+            clients::leads_to(host, &service.key(), is_headless, proxy.object.namespace());
+        if (is_named || cluster_ip == Some(host)) && index::leads_to(service, &workload) {
+            return true;
+        }
+    }
+    false
 }

@@ -1,4 +1,5 @@
-//! What the commands of start scripts do, as far as it decides on a server.
+//! Models the effects of a script's commands, as far as they decide which server starts and how:
+//! assignments, shell builtins, nested shells and scripts, and the server itself.
 
 use super::{
     Launch, Parent, Parts, Reader, Runs, Shell, Word, assigned, is_name, is_open, output, shown,
@@ -9,9 +10,9 @@ use crate::{
     manifest::{Container, Place},
 };
 
-/// Programs that start the one that they are given, with the number of words before it that are no
-/// options: a user, a time.
-const STARTERS: &[(&str, usize)] = &[
+/// Programs that run another program, each with the number of operands before that program, such as
+/// a user or a duration. Options do not count.
+const WRAPPERS: &[(&str, usize)] = &[
     ("env", 0),
     ("nice", 0),
     ("ionice", 0),
@@ -29,260 +30,313 @@ const STARTERS: &[(&str, usize)] = &[
     ("su-exec", 1),
     ("s6-setuidgid", 1),
 ];
-/// Words that stand before a program.
-const BEFORE: &[&str] =
+
+/// Words that may stand before the program of a command.
+const PREFIX_WORDS: &[&str] =
     &["exec", "if", "elif", "then", "else", "do", "while", "until", "!", "time", "nohup"];
+
+/// With one of these options, `redis-server` exits without serving.
+const EXITING_OPTIONS: &[&str] = &["--version", "-v", "--help", "-h", "--test-memory"];
 
 /// Whether the shell runs this command without a child process.
 pub(super) fn stays_in_process(words: &[Word]) -> bool {
-    let is_prefix = |word: &str| BEFORE.contains(&word) || word == "{" || assigned(word).is_some();
     let first = words
         .iter()
         .map(|(word, _)| word.as_str())
-        .find(|word| *word == "exec" || !is_prefix(word));
+        .find(|word| *word == "exec" || !precedes_program(word));
     matches!(first, Some("exec" | "eval" | "." | "source"))
 }
 
+fn precedes_program(word: &str) -> bool {
+    PREFIX_WORDS.contains(&word) || word == "{" || assigned(word).is_some()
+}
+
 impl Reader<'_> {
-    /// Does what a command does as far as it decides on a server; gives what it prints.
-    pub(super) fn run(&mut self, mut words: Vec<Word>, input: Parts, background: bool) -> Parts {
-        loop {
-            let Some((first, place)) = words.first().cloned() else { return Parts::new() };
+    /// Applies the effects of a command, and returns its output.
+    pub(super) fn run(
+        &mut self,
+        mut words: Vec<Word>,
+        input: Parts,
+        is_in_background: bool,
+    ) -> Parts {
+        // Keywords, assignments and wrappers are taken off the front until the program is reached.
+        while let Some((first, place)) = words.first().cloned() {
             self.recorder.keyword(&first);
             if first == "{" {
                 self.printed.push(Parts::new());
             } else if first == "}" {
-                let printed = if self.printed.len() > 1 {
-                    self.printed.pop().unwrap_or_default()
-                } else {
-                    Parts::new()
-                };
-                self.function = self.function.filter(|begin| *begin < self.printed.len());
-                return printed;
-            } else if let Some((name, value)) = assigned(&first) {
-                let bare = name.trim_end_matches('+');
-                let before = if bare == name { String::new() } else { self.variable(bare) };
-                self.known.insert(bare.to_owned(), before + value);
+                return self.close_group();
+            } else if let Some((target, value)) = assigned(&first) {
+                self.assign(target, value);
                 self.recorder.assignment(&words[..1]);
-            } else if let Some((_, operands)) =
-                STARTERS.iter().find(|(name, _)| first.rsplit('/').next() == Some(*name))
-            {
-                words = started(words, *operands);
+            } else if let Some(operands) = wrapper_operands(file_name(&first)) {
+                words = wrapped_command(words, operands);
                 continue;
-            } else if !BEFORE.contains(&first.as_str()) {
-                return self.program(&first, &place, words, input, background);
+            } else if !PREFIX_WORDS.contains(&first.as_str()) {
+                return self.run_program(&first, &place, words, input, is_in_background);
             }
             words.remove(0);
         }
+        Parts::new()
     }
 
-    fn program(
+    /// Closes the innermost `{ … }`, and returns its output.
+    fn close_group(&mut self) -> Parts {
+        // The outermost entry is the output of the whole script, and stays.
+        let group_output = if self.printed.len() > 1 {
+            self.printed.pop().unwrap_or_default()
+        } else {
+            Parts::new()
+        };
+
+        let ends_function = self.function.is_some_and(|depth| depth >= self.printed.len());
+        if ends_function {
+            self.function = None;
+        }
+        group_output
+    }
+
+    /// Applies `NAME=value` or `NAME+=value`. `target` is the text before the `=`.
+    fn assign(&mut self, target: &str, value: &str) {
+        let name = target.trim_end_matches('+');
+        let kept = if target.ends_with('+') { self.variable(name) } else { String::new() };
+        self.known.insert(name.to_owned(), kept + value);
+    }
+
+    /// Applies the effects of a builtin or a program, and returns its output. `path` and `place`
+    /// belong to the first of the words.
+    fn run_program(
         &mut self,
-        first: &str,
+        path: &str,
         place: &Place,
         mut words: Vec<Word>,
         input: Parts,
-        background: bool,
+        is_in_background: bool,
     ) -> Parts {
-        let name = first.rsplit('/').next().unwrap_or(first);
-        let above = || Place { line: place.line.saturating_sub(1), ..place.clone() };
         self.recorder.command(&words, &input, self.directory.as_ref());
+
+        let name = file_name(path);
         match name {
-            "trap" => {
-                self.shell = Shell::Stays;
-                Parts::new()
-            }
+            "trap" => self.shell = Shell::Stays,
             "export" | "local" | "readonly" | "declare" => {
                 words.remove(0);
                 words.retain(|(word, _)| word.contains('='));
-                self.run(words, input, background)
+                return self.run(words, input, is_in_background);
             }
             "shift" => {
                 let count = words.get(1).and_then(|(word, _)| word.parse().ok()).unwrap_or(1);
                 self.arguments.drain(..self.arguments.len().min(count));
-                Parts::new()
             }
             "set" => {
                 if let Some(dashes) = words.iter().position(|(word, _)| word == "--") {
                     self.arguments = words.split_off(dashes + 1);
                 }
-                Parts::new()
             }
             "read" | "for" => {
                 for (word, _) in words.iter().skip(1).filter(|(word, _)| is_name(word)) {
                     self.known.insert(word.clone(), unknown(word));
                 }
-                Parts::new()
             }
             "eval" => {
-                let script = words
-                    .iter()
-                    .skip(1)
-                    .map(|(word, _)| word.as_str())
-                    .collect::<Vec<_>>()
-                    .join(" ");
+                let pieces: Vec<&str> =
+                    words.iter().skip(1).map(|(word, _)| word.as_str()).collect();
                 let arguments = self.arguments.clone();
-                self.script(&script, &above(), arguments);
-                Parts::new()
+                self.script(&pieces.join(" "), &line_above(place), arguments);
             }
-            "cd" => {
-                self.directory = words.get(1).cloned();
-                Parts::new()
-            }
+            "cd" => self.directory = words.get(1).cloned(),
             "." | "source" => {
                 words.remove(0);
-                self.file(words, true);
-                Parts::new()
+                self.read_script_file(words, true);
             }
-            "docker-entrypoint.sh"
-                if self.entrypoint_starts_redis
-                    && words.get(1).is_none_or(|(word, _)| {
-                        word.starts_with('-') || word.ends_with(".conf")
-                    }) =>
-            {
+            "docker-entrypoint.sh" if self.entrypoint_starts_redis && names_no_program(&words) => {
                 words[0].0 = "redis-server".to_owned();
-                self.program("redis-server", place, words, input, background)
+                return self.run_program("redis-server", place, words, input, is_in_background);
             }
-            _ if output::prints(name) => self.prints(name, &words, input, &above()),
-            // They only speak of a server.
+            _ if output::prints(name) => {
+                return self.prints(name, &words, input, &line_above(place));
+            }
+            // These may mention a server, but do not start it.
             "grep" | "pgrep" | "pkill" | "killall" | "which" | "type" | "command" | "ps" | "["
-            | "[[" | "test" | "case" => Parts::new(),
+            | "[[" | "test" | "case" => {}
             _ => {
-                // A script that nothing shows is taken to start the server that it is given; for
-                // other programs it is the name of a host.
-                let is_script = is_open(first)
-                    || name.ends_with(".sh")
-                    || (first.contains('/') && !is_of_system(first));
-                let server = words
-                    .iter()
-                    .position(|(word, _)| kind(word).is_some())
-                    .filter(|server| *server == 0 || is_script);
-                let given = server.map(|server| words[server..].to_vec());
-                let is_read = self.other(name, words);
-                if let Some(given) = given.filter(|_| !is_read) {
-                    self.server(given, place, input, background);
-                }
-                Parts::new()
-            }
-        }
-    }
-
-    /// A shell with its script, or a script by its path; whether there was one to be read.
-    fn other(&mut self, name: &str, mut words: Vec<Word>) -> bool {
-        match name {
-            "sh" | "bash" | "ash" | "dash" | "su" | "busybox" => {
-                if let Some(option) = words.iter().position(|(word, _)| {
-                    word.starts_with('-') && !word.starts_with("--") && word.contains('c')
-                }) {
-                    let mut rest = words.split_off((option + 1).min(words.len()));
-                    if !rest.is_empty() {
-                        let (script, place) = rest.remove(0);
-                        // Of a text in several lines the place is that of its field; the first line
-                        // of a block stands below it.
-                        let is_block = script.contains('\n') && self.guard.is_at_top();
-                        let line = if is_block { place.line } else { place.line.saturating_sub(1) };
-                        rest.drain(..rest.len().min(1));
-                        let shell =
-                            Shell::of(name, &script, self.disk.container.map(Container::image));
-                        self.script_in(shell, &script, &Place { line, ..place }, rest);
-                    }
-                    true
-                } else {
-                    words.retain(|(word, _)| !word.starts_with('-'));
-                    words.remove(0);
-                    self.file(words, true)
+                let server_words = server_command_line(path, &words);
+                let was_followed = self.follow_script(name, words);
+                if !was_followed && let Some(server_words) = server_words {
+                    self.record_launch(server_words, place, input, is_in_background);
                 }
             }
-            _ => {
-                let first = words[0].0.as_str();
-                let is_known =
-                    is_of_system(first) || kind(first).is_some() || name == "docker-entrypoint.sh";
-                let is_asked_for = is_open(first) || (first.contains('/') && !is_known);
-                self.file(words, is_asked_for)
-            }
         }
+        Parts::new()
     }
 
-    /// A script by its path, with its arguments; whether it is there. One that must be and is not
-    /// is hidden.
-    fn file(&mut self, mut words: Vec<Word>, must_be: bool) -> bool {
+    /// Reads the script that a command runs, through a shell or by its path. Returns whether there
+    /// was one to read.
+    fn follow_script(&mut self, name: &str, mut words: Vec<Word>) -> bool {
+        let is_shell = matches!(name, "sh" | "bash" | "ash" | "dash" | "su" | "busybox");
+        if !is_shell {
+            let path = words[0].0.as_str();
+            let is_known_program =
+                is_system_program(path) || kind(path).is_some() || name == "docker-entrypoint.sh";
+            let must_exist = is_open(path) || (path.contains('/') && !is_known_program);
+            return self.read_script_file(words, must_exist);
+        }
+
+        if let Some(option) = words.iter().position(|(word, _)| is_command_option(word)) {
+            self.read_inline_script(name, words.split_off(option + 1));
+            return true;
+        }
+
+        words.retain(|(word, _)| !word.starts_with('-'));
+        words.remove(0);
+        self.read_script_file(words, true)
+    }
+
+    /// Reads the script of `sh -c`. The operands are the script, its `$0`, and its arguments.
+    fn read_inline_script(&mut self, shell_name: &str, operands: Vec<Word>) {
+        let mut operands = operands.into_iter();
+        let Some((script, place)) = operands.next() else { return };
+        let arguments = operands.skip(1).collect();
+
+        // A YAML block has the location of its field, which is already the line above the script.
+        let is_yaml_block = script.contains('\n') && self.guard.is_at_top();
+        let above = if is_yaml_block { place } else { line_above(&place) };
+
+        let shell = Shell::of(shell_name, &script, self.disk.container.map(Container::image));
+        self.script_in(shell, &script, &above, arguments);
+    }
+
+    /// Reads the file that the first word names, with the other words as its arguments. Returns
+    /// whether the file exists. If it must exist and does not, that is recorded.
+    fn read_script_file(&mut self, mut words: Vec<Word>, must_exist: bool) -> bool {
         if words.is_empty() {
             return false;
         }
+
         let (path, place) = words.remove(0);
-        let parts = self.open(&path);
-        if parts.is_none() && must_be {
-            self.hidden.push((shown(&path), place));
-        }
-        for (text, above) in parts.iter().flatten() {
+        let Some(parts) = self.open(&path) else {
+            if must_exist {
+                self.hidden.push((shown(&path), place));
+            }
+            return false;
+        };
+
+        for (text, above) in &parts {
             self.script(text, above, words.clone());
         }
-        parts.is_some()
+        true
     }
 
-    fn server(&mut self, mut words: Vec<Word>, place: &Place, input: Parts, background: bool) {
+    /// Records the start of the server that the first word names.
+    fn record_launch(
+        &mut self,
+        mut words: Vec<Word>,
+        place: &Place,
+        input: Parts,
+        is_in_background: bool,
+    ) {
         let (program, _) = words.remove(0);
-        let has = |option: &str| words.iter().any(|(word, _)| word == option);
-        let Some(runs) = kind(&program).filter(|_| {
-            !["--version", "-v", "--help", "-h", "--test-memory"].iter().any(|option| has(option))
-        }) else {
+        let Some(server) = kind(&program) else { return };
+        if words.iter().any(|(word, _)| EXITING_OPTIONS.contains(&word.as_str())) {
             return;
-        };
-        let helps = background
-            || words.windows(2).any(|pair| pair[0].0 == "--daemonize" && pair[1].0 == "yes");
+        }
+
+        let is_sentinel = words.iter().any(|(word, _)| word == "--sentinel");
+        let is_daemon =
+            words.windows(2).any(|pair| pair[0].0 == "--daemonize" && pair[1].0 == "yes");
         self.servers.push(Launch {
-            runs: if has("--sentinel") { Runs::Sentinel } else { runs },
+            runs: if is_sentinel { Runs::Sentinel } else { server },
             arguments: words,
             place: place.clone(),
             input,
-            helps,
+            helps: is_in_background || is_daemon,
             directory: self.directory.clone(),
             parent: Parent::None,
         });
     }
 }
 
-/// Whether a path is that of a usual program, which is no script.
-fn is_of_system(path: &str) -> bool {
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn line_above(place: &Place) -> Place {
+    Place { line: place.line.saturating_sub(1), ..place.clone() }
+}
+
+/// Whether a word is a shell's `-c`, alone or among other letters as in `-ec`.
+fn is_command_option(word: &str) -> bool {
+    word.starts_with('-') && !word.starts_with("--") && word.contains('c')
+}
+
+/// Whether a call of the image's entry point has no arguments, or begins them with an option or a
+/// config file.
+fn names_no_program(words: &[Word]) -> bool {
+    words.get(1).is_none_or(|(word, _)| word.starts_with('-') || word.ends_with(".conf"))
+}
+
+/// Returns the words from the name of a server on, if the program at `path` may start that server.
+///
+/// A script that cannot be read is assumed to start the server that it is given. For any other
+/// program, an argument such as `redis-server` is a host name.
+fn server_command_line(path: &str, words: &[Word]) -> Option<Vec<Word>> {
+    let server_index = words.iter().position(|(word, _)| kind(word).is_some())?;
+    let is_custom_path = path.contains('/') && !is_system_program(path);
+    let may_be_script = is_open(path) || path.ends_with(".sh") || is_custom_path;
+    if server_index > 0 && !may_be_script {
+        return None;
+    }
+    Some(words[server_index..].to_vec())
+}
+
+/// Whether a path is in a system folder and does not name a script.
+fn is_system_program(path: &str) -> bool {
     ["/bin/", "/sbin/", "/usr/"].iter().any(|folder| path.starts_with(folder))
         && !path.ends_with(".sh")
 }
 
-/// The command that a starter is given, behind its options and `operands` words; what follows an
-/// option may be its value.
-fn started(mut words: Vec<Word>, mut operands: usize) -> Vec<Word> {
-    let is_program = |word: &str| {
-        word.contains('/')
-            || word.ends_with("sh")
-            || kind(word).is_some()
-            || STARTERS.iter().any(|(name, _)| *name == word)
-    };
+/// Returns how many operands a wrapper takes before its program, or `None` if this is no wrapper.
+fn wrapper_operands(name: &str) -> Option<usize> {
+    WRAPPERS.iter().find(|(wrapper, _)| *wrapper == name).map(|(_, operands)| *operands)
+}
+
+/// Removes a wrapper with its options and operands, and returns the command that it runs.
+fn wrapped_command(mut words: Vec<Word>, mut operands: usize) -> Vec<Word> {
     words.remove(0);
     while let Some((word, _)) = words.first() {
         if word == "--" {
             words.remove(0);
             break;
         }
-        let is_option = word.starts_with('-');
-        if !is_option && (operands == 0 || is_program(word)) {
+
+        if word.starts_with('-') {
+            let next_may_be_value = words
+                .get(1)
+                .is_some_and(|(next, _)| !next.starts_with('-') && !looks_like_program(next));
+            let length = if next_may_be_value && !word.contains('=') { 2 } else { 1 };
+            words.drain(..length);
+        } else if operands > 0 && !looks_like_program(word) {
+            operands -= 1;
+            words.remove(0);
+        } else {
             break;
         }
-        let has_value = is_option
-            && !word.contains('=')
-            && words.get(1).is_some_and(|(next, _)| !next.starts_with('-') && !is_program(next));
-        operands -= usize::from(!is_option);
-        words.drain(..1 + usize::from(has_value));
     }
     words
 }
 
-/// The server that a program is.
+fn looks_like_program(word: &str) -> bool {
+    let is_path_or_shell = word.contains('/') || word.ends_with("sh");
+    is_path_or_shell || kind(word).is_some() || wrapper_operands(word).is_some()
+}
+
+/// Returns whether a program is Redis or Sentinel, or `None` if it is neither.
 pub(super) fn kind(program: &str) -> Option<Runs> {
-    match program.rsplit('/').next().unwrap_or(program) {
-        name if products::is_redis_with(name, "-server") || name == "redis-stack-server" => {
-            Some(Runs::Redis)
-        }
-        name if products::is_redis_with(name, "-sentinel") => Some(Runs::Sentinel),
-        _ => None,
+    let name = file_name(program);
+    if products::is_redis_with(name, "-server") || name == "redis-stack-server" {
+        Some(Runs::Redis)
+    } else if products::is_redis_with(name, "-sentinel") {
+        Some(Runs::Sentinel)
+    } else {
+        None
     }
 }

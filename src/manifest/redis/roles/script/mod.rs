@@ -1,10 +1,15 @@
-//! Reads start scripts as texts: every command in the order in which it is written, with what the
-//! manifests fill in.
+//! Reads a container's shell scripts without running them, to find the commands that they run and
+//! the Redis or Sentinel that they start.
 //!
-//! It runs nothing and leaves no branch out; what depends on the running container stays open, and
-//! the running Redis reports it.
+//! Commands are read in the order in which they are written, and no branch is left out. Variables
+//! are expanded as far as the manifests decide them. A value that depends on the running container
+//! stays unresolved, and the running Redis reports it later.
+//!
+//! This file splits a script into commands. `expansion` reads their words, and `command` and
+//! `output` model their effects.
 
 mod command;
+mod expansion;
 mod output;
 mod recorder;
 mod shell;
@@ -29,7 +34,7 @@ use text::{Text, is_name};
 /// A word and where it is written.
 pub(super) type Word = (String, Place);
 
-/// What a container or a command starts.
+/// The kind of program that a container or a command starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Runs {
     Redis,
@@ -37,50 +42,44 @@ pub(crate) enum Runs {
     Other,
 }
 
-/// A command of a script that starts Redis or Sentinel, by its byte positions.
+/// The byte positions of a command that starts Redis or Sentinel in a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerCommand {
     pub(crate) runs: Runs,
-    /// The word that names the server; the first word if none does.
+    /// The word that names the server, or the first word if none does.
     pub(crate) program: Range<usize>,
-    /// The end of its last argument.
+    /// The end of the last argument.
     pub(crate) end: usize,
 }
 
-/// The commands of a script, or of one line of it, that start a server. Other files are not read,
-/// and all variables are unknown.
+/// Returns the commands that start a server in a script, or in one line of it. Other files are not
+/// read, and all variables are unknown.
 pub(crate) fn server_commands(script: &str) -> Vec<ServerCommand> {
     let mut written = Written::new();
-    let mut reader = Reader::new(
-        Disk { container: None, mounted: &[], written: &mut written },
-        BTreeMap::new(),
-        true,
-    );
+    let mut reader = Reader::without_container(&mut written);
     reader.script(script, &Place::default(), Vec::new())
 }
 
-/// The commands that the words of a probe or a hook run. No file is read, and all variables are
-/// unknown.
+/// Returns the commands that a probe or a hook with this `command` runs. No file is read, and all
+/// variables are unknown.
 pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<Command> {
+    // `$$(` keeps Kubernetes from expanding a variable.
+    let unescaped = words
+        .iter()
+        .filter_map(serde_json::Value::as_str)
+        .map(|word| (word.replace("$$(", "$("), Place::default()))
+        .collect();
+
     let mut written = Written::new();
-    let mut reader = Reader::new(
-        Disk { container: None, mounted: &[], written: &mut written },
-        BTreeMap::new(),
-        true,
-    );
-    // `$$(` keeps Kubernetes from filling in a variable.
-    reader.list_commands(
-        words
-            .iter()
-            .filter_map(|word| Some((word.as_str()?.replace("$$(", "$("), Place::default())))
-            .collect(),
-    )
+    let mut reader = Reader::without_container(&mut written);
+    reader.list_commands(unescaped)
 }
 
-/// The script with these words at the end of each command that starts this server; `None` if no
-/// command does.
+/// Returns the script with `words` appended to each command that starts this kind of server, or
+/// `None` if no command does.
 pub(crate) fn with_arguments(script: &str, runs: Runs, words: &str) -> Option<String> {
     let mut edited = script.to_owned();
+    // Backwards, so that an insertion does not move the positions that are still needed.
     for command in server_commands(script).iter().rev().filter(|command| command.runs == runs) {
         edited.insert_str(command.end, &format!(" {words}"));
     }
@@ -91,73 +90,127 @@ pub(crate) fn with_arguments(script: &str, runs: Runs, words: &str) -> Option<St
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Launch {
     pub(super) runs: Runs,
-    /// What follows its name.
+    /// The words after the program's name.
     pub(super) arguments: Vec<Word>,
     pub(super) place: Place,
-    /// What it is given on its standard input.
+    /// The server's standard input.
     pub(super) input: Parts,
-    /// The script does not stay with it: it loads a file, or writes another.
+    /// Whether the server runs in the background or as a daemon. Scripts start such a server to
+    /// load or write a file.
     pub(super) helps: bool,
-    /// Where the script went before, if it did.
+    /// The argument of the last `cd` before the command, if there was one.
     pub(super) directory: Option<Word>,
     pub(super) parent: Parent,
 }
 
-/// Reads what one container starts.
+/// Reads the start command of one container and the scripts that it calls.
 pub(super) struct Reader<'r> {
     pub(super) disk: Disk<'r>,
-    /// Variables by name; what only the running container knows is open.
+    /// The variables by name. A value that only the running container knows is unresolved.
     pub(super) known: BTreeMap<String, String>,
-    /// The image may set variables that the manifests do not name.
+    /// Whether the image may set variables that the manifests do not name.
     pub(super) image_sets: bool,
-    /// The image's `docker-entrypoint.sh` starts Redis. Most official images have a script of that
-    /// name.
+    /// Whether the image's `docker-entrypoint.sh` starts Redis. Most official images have a script
+    /// of that name.
     pub(super) entrypoint_starts_redis: bool,
+    /// The commands found so far that start a server.
     pub(super) servers: Vec<Launch>,
-    /// Scripts that nothing in the set holds, and programs that nobody knows.
+    /// The scripts and unknown programs that are called, but that no manifest holds.
     pub(super) hidden: Vec<Word>,
-    /// `$1` and what follows.
+    /// The positional parameters: `$1`, `$2` and so on.
     arguments: Vec<Word>,
-    /// `NAME=(…)`
-    lists: BTreeMap<String, Vec<Word>>,
-    /// How many groups were open where the function began that is being read; its `$1` is not the
-    /// script's.
+    /// The shell arrays, as assigned with `NAME=(…)`.
+    arrays: BTreeMap<String, Vec<Word>>,
+    /// Inside a function, the number of groups that were open where it began. The `$1` of a
+    /// function is not that of the script.
     function: Option<usize>,
+    /// The argument of the last `cd`.
     directory: Option<Word>,
-    /// What was printed in each of the groups that are open.
+    /// The output of each open group, such as `{ … }` or `$(…)`, with the innermost last.
     printed: Vec<Parts>,
-    /// Reading ends when its budget is exceeded; the caller reports that.
+    /// Limits the work. Reading ends when its budget is exceeded, and the caller reports that.
     pub(super) guard: Guard,
     recorder: Recorder,
     /// The shell of the script that is being read.
     shell: Shell,
 }
 
-/// A command as far as it is read.
+/// The part of a command that has been read so far.
 #[derive(Default)]
-struct Pending {
+struct PendingCommand {
     words: Vec<Word>,
-    /// Where each word is written, before variables are filled in.
+    /// The byte range of each word in the script, before variables are expanded.
     spans: Vec<Range<usize>>,
     input: Parts,
-    /// The file that its output goes to, and whether it is added there.
-    output: Option<(String, bool)>,
-    background: bool,
-    /// Its parent unless it has `exec`.
+    output: Option<OutputFile>,
+    is_in_background: bool,
+    /// Whether the next command reads this one's output.
+    is_piped: bool,
+    /// The command's parent process, unless it has `exec`.
     parent: Parent,
 }
 
+impl PendingCommand {
+    /// Whether the last word is `NAME=` or `NAME+=`, so that a `(` begins an array.
+    fn expects_array(&self) -> bool {
+        let Some((word, _)) = self.words.last() else { return false };
+        assigned(word).is_some_and(|(_, value)| value.is_empty())
+    }
+
+    /// Removes the last word if it is the file descriptor of the redirection at the cursor, as in
+    /// `2> file`, and returns it.
+    fn take_descriptor(&mut self, cursor: &Text<'_>) -> Option<char> {
+        let digit = cursor.before().filter(char::is_ascii_digit)?;
+        let (last_word, _) = self.words.last()?;
+        if *last_word != digit.to_string() {
+            return None;
+        }
+
+        self.words.pop();
+        self.spans.pop();
+        Some(digit)
+    }
+}
+
+/// The target of `> file` or `>> file`.
+struct OutputFile {
+    path: String,
+    appends: bool,
+}
+
+/// A command that starts a server, with the byte range of each of its words.
+struct ServerSpans {
+    runs: Runs,
+    spans: Vec<Range<usize>>,
+}
+
+impl ServerSpans {
+    /// Returns `None` if none of the words is written in the script.
+    fn locate(&self, script: &str) -> Option<ServerCommand> {
+        let first = self.spans.first()?;
+        let last = self.spans.last()?;
+        let server_name =
+            self.spans.iter().find(|span| kind(&script[span.start..span.end]).is_some());
+        let program = server_name.unwrap_or(first).clone();
+        Some(ServerCommand { runs: self.runs, program, end: last.end })
+    }
+}
+
 impl<'r> Reader<'r> {
-    pub(super) fn new(disk: Disk<'r>, known: BTreeMap<String, String>, image_sets: bool) -> Self {
+    pub(super) fn new(
+        disk: Disk<'r>,
+        environment: BTreeMap<String, String>,
+        image_may_set_variables: bool,
+    ) -> Self {
         Self {
             disk,
-            known,
-            image_sets,
+            known: environment,
+            image_sets: image_may_set_variables,
             entrypoint_starts_redis: true,
             servers: Vec::new(),
             hidden: Vec::new(),
             arguments: Vec::new(),
-            lists: BTreeMap::new(),
+            arrays: BTreeMap::new(),
             function: None,
             directory: None,
             printed: vec![Parts::new()],
@@ -167,12 +220,20 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// Reads the command that the container starts.
-    pub(super) fn start(&mut self, words: Vec<Word>) {
-        self.end(&mut Pending { words, parent: Parent::None, ..Pending::default() }, false);
+    /// Creates a reader that has no mounted files, and to which all variables are unknown.
+    fn without_container(written: &'r mut Written) -> Self {
+        Self::new(Disk { container: None, mounted: &[], written }, BTreeMap::new(), true)
     }
 
-    /// The same, and returns each command with an effect.
+    /// Reads the command that the container starts.
+    pub(super) fn start(&mut self, words: Vec<Word>) {
+        let mut command =
+            PendingCommand { words, parent: Parent::None, ..PendingCommand::default() };
+        self.finish_command(&mut command);
+    }
+
+    /// Reads a command like [`Self::start`], and returns each command that it leads to, except log
+    /// messages.
     pub(super) fn list_commands(&mut self, words: Vec<Word>) -> Vec<Command> {
         self.recorder.is_on = true;
         self.directory = None;
@@ -180,429 +241,278 @@ impl<'r> Reader<'r> {
         std::mem::take(&mut self.recorder).finish()
     }
 
-    /// Whether the budget covers these words or parts of files.
+    /// Charges these words or file parts to the budget, and returns whether it covers them.
     fn affords(&self, texts: &[Word]) -> bool {
         self.guard.spend_texts(texts.iter().map(|(text, _)| text.as_str())).is_ok()
     }
 
-    /// The next letter, while the budget lasts.
-    fn peek(&self, text: &Text<'_>) -> Option<char> {
-        text.peek().filter(|_| self.guard.check().is_ok())
+    /// Returns the next character, or `None` at the end of the text or of the budget.
+    fn peek(&self, cursor: &Text<'_>) -> Option<char> {
+        self.guard.check().ok()?;
+        cursor.peek()
     }
 
-    /// A file, while the budget lasts.
+    /// Returns the content of a file, or `None` if it does not exist or exceeds the budget.
     fn open(&self, path: &str) -> Option<Parts> {
         self.guard.check().ok()?;
         self.disk.open(path).filter(|parts| self.affords(parts))
     }
 
-    /// Enters a nested text, and returns the guard to restore after it. A script that calls itself
-    /// in the same way adds nothing new.
+    /// Enters a nested text, and returns the guard to restore after it.
+    ///
+    /// Returns `None` if the budget is exceeded, or if a script calls itself with the same
+    /// arguments, which adds nothing new.
     fn enter(&mut self, text: &str, arguments: Option<&[Word]>) -> Option<Guard> {
         self.guard.spend(Cost::Text, text.len()).ok()?;
         let inner = self.guard.follow((text, arguments)).ok()?;
         Some(std::mem::replace(&mut self.guard, inner))
     }
 
-    /// Reads a script and returns its commands that start a server; `above` is the place of the
-    /// line above its first.
-    fn script(&mut self, script: &str, above: &Place, arguments: Vec<Word>) -> Vec<ServerCommand> {
-        self.script_in(Shell::Stays, script, above, arguments)
+    /// Reads a script and returns its commands that start a server. `line_above` is the location of
+    /// the line above the script's first line.
+    fn script(
+        &mut self,
+        script: &str,
+        line_above: &Place,
+        arguments: Vec<Word>,
+    ) -> Vec<ServerCommand> {
+        self.script_in(Shell::Stays, script, line_above, arguments)
     }
 
+    /// Like [`Self::script`], for a script that this shell runs.
     fn script_in(
         &mut self,
         shell: Shell,
         script: &str,
-        above: &Place,
+        line_above: &Place,
         arguments: Vec<Word>,
     ) -> Vec<ServerCommand> {
-        let Some(outer) = self.enter(script, Some(&arguments)) else { return Vec::new() };
-        let before = (std::mem::replace(&mut self.arguments, arguments), self.function.take());
+        let Some(outer_guard) = self.enter(script, Some(&arguments)) else { return Vec::new() };
+        let outer_arguments = std::mem::replace(&mut self.arguments, arguments);
+        let outer_function = self.function.take();
         let outer_shell = std::mem::replace(&mut self.shell, shell);
         let caller = self.recorder.enter();
-        let starts = self.commands(&mut Text::new(script, above));
+
+        let starts = self.read_commands(&mut Text::new(script, line_above));
+
         self.recorder.leave(caller);
         self.shell = outer_shell;
-        (self.arguments, self.function) = before;
-        self.guard = outer;
-        let located = |(runs, spans): (Runs, Vec<Range<usize>>)| {
-            let program = spans
-                .iter()
-                .find(|span| kind(&script[(*span).clone()]).is_some())
-                .or(spans.first())?;
-            Some(ServerCommand { runs, program: program.clone(), end: spans.last()?.end })
-        };
-        starts.into_iter().filter_map(located).collect()
+        self.function = outer_function;
+        self.arguments = outer_arguments;
+        self.guard = outer_guard;
+
+        starts.iter().filter_map(|start| start.locate(script)).collect()
     }
 
-    fn commands(&mut self, text: &mut Text<'_>) -> Vec<(Runs, Vec<Range<usize>>)> {
-        let (mut command, mut starts) = (Pending::default(), Vec::new());
-        let mut brackets = 0_usize;
-        while let Some(letter) = self.peek(text) {
+    /// Reads commands up to the end of the text, and returns those that start a server.
+    fn read_commands(&mut self, cursor: &mut Text<'_>) -> Vec<ServerSpans> {
+        let mut command = PendingCommand::default();
+        let mut starts = Vec::new();
+        let mut open_subshells = 0_usize;
+
+        while let Some(letter) = self.peek(cursor) {
             match letter {
-                ' ' | '\t' | '\r' => text.skip(1),
-                '#' => text.skip_line(),
-                '<' | '>' => self.redirection(text, &mut command),
-                '&' if text.takes("&>") => self.output(text, &mut command, false),
-                // The name of a function, whose commands follow.
-                '(' if text.takes("()") => {
-                    self.recorder.next_function =
-                        std::mem::take(&mut command).words.pop().map(|(name, _)| name);
+                ' ' | '\t' | '\r' => cursor.skip(1),
+                '#' => cursor.skip_line(),
+                '<' | '>' => self.read_redirection(cursor, &mut command),
+                '&' if cursor.takes("&>") => {
+                    if let Some(file) = self.read_output_file(cursor) {
+                        command.output = Some(file);
+                    }
+                }
+                // `NAME()` defines a function, whose body follows.
+                '(' if cursor.takes("()") => {
+                    let mut header = std::mem::take(&mut command);
+                    self.recorder.next_function = header.words.pop().map(|(name, _)| name);
                     self.function.get_or_insert(self.printed.len());
                 }
-                '(' if command.words.last().is_some_and(|(word, _)| {
-                    assigned(word).is_some_and(|(_, value)| value.is_empty())
-                }) =>
-                {
-                    let (name, _) = command.words.pop().unwrap_or_default();
-                    self.list(text, name.trim_end_matches('='));
+                '(' if command.expects_array() => {
+                    let (assignment, _) = command.words.pop().unwrap_or_default();
+                    self.read_array(cursor, assignment.trim_end_matches('='));
                 }
+                // A subshell is read like the group `{ … }`.
                 '(' => {
-                    text.skip(1);
-                    brackets += 1;
+                    cursor.skip(1);
+                    open_subshells += 1;
                     self.recorder.keyword("{");
                     self.printed.push(Parts::new());
                 }
-                ')' if brackets > 0 => {
-                    text.skip(1);
-                    brackets -= 1;
-                    starts.extend(self.end(&mut command, false));
+                ')' if open_subshells > 0 => {
+                    cursor.skip(1);
+                    open_subshells -= 1;
+                    starts.extend(self.finish_command(&mut command));
                     self.recorder.is_in_pattern = false;
-                    command.words = vec![("}".to_owned(), text.place())];
+                    command.words = vec![("}".to_owned(), cursor.place())];
                 }
-                '&' | '|' => {
-                    let is_double = text.takes("&&") || text.takes("||");
-                    if !is_double {
-                        text.skip(1);
-                    }
-                    command.background = letter == '&' && !is_double;
-                    starts.extend(self.end(&mut command, letter == '|' && !is_double));
-                }
-                '\n' | ';' | ')' => {
-                    command.parent = self.shell.parent(text.rest(), self.recorder.is_in_block());
-                    let ends_branch = text.rest().starts_with(";;");
-                    text.skip(1);
-                    starts.extend(self.end(&mut command, false));
-                    if ends_branch || letter == ')' {
-                        self.recorder.is_in_pattern = ends_branch;
-                    }
-                }
+                '&' | '|' => starts.extend(self.finish_at_operator(cursor, &mut command)),
+                '\n' | ';' | ')' => starts.extend(self.finish_at_separator(cursor, &mut command)),
                 _ => {
-                    let start = text.offset();
-                    self.word(text, &mut command.words);
-                    command.spans.extend(text.span_from(start));
+                    let word_start = cursor.offset();
+                    self.read_word(cursor, &mut command.words);
+                    command.spans.extend(cursor.span_from(word_start));
                 }
             }
         }
+
         command.parent = self.shell.parent("", false);
-        starts.extend(self.end(&mut command, false));
+        starts.extend(self.finish_command(&mut command));
         starts
     }
 
-    /// `NAME=(…)` or `NAME+=(…)`, from the bracket on.
-    fn list(&mut self, text: &mut Text<'_>, name: &str) {
-        text.skip(1);
-        let bare = name.trim_end_matches('+');
-        let mut words = self.lists.remove(bare).filter(|_| bare != name).unwrap_or_default();
-        let earlier = words.len();
-        while let Some(letter) = self.peek(text) {
+    /// Reads `&&`, `||`, `&` or `|`, and finishes the command before it.
+    fn finish_at_operator(
+        &mut self,
+        cursor: &mut Text<'_>,
+        command: &mut PendingCommand,
+    ) -> Option<ServerSpans> {
+        let is_and_or = cursor.takes("&&") || cursor.takes("||");
+        if !is_and_or {
+            let operator = cursor.take();
+            command.is_in_background = operator == '&';
+            command.is_piped = operator == '|';
+        }
+        self.finish_command(command)
+    }
+
+    /// Reads a line break, a `;` or the `)` after a pattern of `case`, and finishes the command
+    /// before it.
+    fn finish_at_separator(
+        &mut self,
+        cursor: &mut Text<'_>,
+        command: &mut PendingCommand,
+    ) -> Option<ServerSpans> {
+        command.parent = self.shell.parent(cursor.rest(), self.recorder.is_in_block());
+        let ends_case_branch = cursor.rest().starts_with(";;");
+        let separator = cursor.take();
+        let start = self.finish_command(command);
+
+        if ends_case_branch {
+            self.recorder.is_in_pattern = true;
+        } else if separator == ')' {
+            self.recorder.is_in_pattern = false;
+        }
+        start
+    }
+
+    /// Reads the `(…)` of `NAME=(…)` or `NAME+=(…)`. `target` is the text before the `=`.
+    fn read_array(&mut self, cursor: &mut Text<'_>, target: &str) {
+        let name = target.trim_end_matches('+');
+        let old_items = self.arrays.remove(name).unwrap_or_default();
+        let mut items = if target.ends_with('+') { old_items } else { Vec::new() };
+        let first_new = items.len();
+
+        cursor.skip(1);
+        while let Some(letter) = self.peek(cursor) {
             match letter {
                 ')' => {
-                    text.skip(1);
+                    cursor.skip(1);
                     break;
                 }
-                '#' => text.skip_line(),
-                ' ' | '\t' | '\r' | '\n' | ';' | '&' | '|' | '<' | '>' | '(' => text.skip(1),
-                _ => self.word(text, &mut words),
+                '#' => cursor.skip_line(),
+                _ if ends_word(letter) => cursor.skip(1),
+                _ => self.read_word(cursor, &mut items),
             }
         }
-        self.recorder.assignment(&words[earlier..]);
+
+        self.recorder.assignment(&items[first_new..]);
         self.recorder.end(false, None);
-        self.lists.insert(bare.to_owned(), words);
+        self.arrays.insert(name.to_owned(), items);
     }
 
-    /// A word of the script: none, where it is a variable without a value, or several.
-    fn word(&mut self, text: &mut Text<'_>, words: &mut Vec<Word>) {
-        let place = text.place();
-        let (mut word, mut is_word, mut quote, mut is_list) = (String::new(), false, None, false);
-        while let Some(letter) = self.peek(text) {
-            match (quote, letter) {
-                (None, ' ' | '\t' | '\r' | '\n' | ';' | '&' | '|' | '<' | '>' | '(' | ')') => break,
-                (Some(open), close) if open == close => {
-                    text.skip(1);
-                    quote = None;
-                }
-                (None, '"' | '\'') => {
-                    text.skip(1);
-                    (quote, is_word) = (Some(letter), true);
-                }
-                (Some('\''), _) => word.push(text.take()),
-                (_, '\\') => {
-                    text.skip(1);
-                    match text.peek() {
-                        Some('\n') => text.skip(1),
-                        Some(next) => {
-                            if quote.is_some() && !matches!(next, '$' | '`' | '"' | '\\') {
-                                word.push('\\');
-                            }
-                            word.push(text.take());
-                            is_word = true;
-                        }
-                        None => {}
-                    }
-                }
-                (_, '$') if text.takes("$@") || text.takes("$*") || text.takes("${@}") => {
-                    words.extend(
-                        Some(&self.arguments)
-                            .filter(|all| self.affords(all))
-                            .into_iter()
-                            .flatten()
-                            .cloned(),
-                    );
-                    is_list = true;
-                }
-                (_, '$') if let Some(name) = text.list() => {
-                    words.extend(
-                        self.lists
-                            .get(name)
-                            .filter(|all| self.affords(all))
-                            .into_iter()
-                            .flatten()
-                            .cloned(),
-                    );
-                    is_list = true;
-                }
-                (_, '$' | '`') => {
-                    let value = self.expansion(text);
-                    if self.guard.spend(Cost::Text, value.len()).is_err() {
-                        word = unknown("…");
-                    } else if quote.is_some() || is_open(&value) || assigned(&word).is_some() {
-                        word.push_str(&value);
-                    } else {
-                        let mut parts = value.split_whitespace();
-                        word.push_str(parts.next().unwrap_or_default());
-                        for part in parts {
-                            words.push((
-                                std::mem::replace(&mut word, part.to_owned()),
-                                place.clone(),
-                            ));
-                        }
-                    }
-                }
-                _ => word.push(text.take()),
-            }
-        }
-        if (is_word && !is_list) || !word.is_empty() {
-            words.push((word, place));
-        }
-    }
+    /// Reads a here-string, a here-document, `< file` or `> file`.
+    fn read_redirection(&mut self, cursor: &mut Text<'_>, command: &mut PendingCommand) {
+        let descriptor = command.take_descriptor(cursor);
 
-    /// What stands for a `$…` or a command in backquotes.
-    fn expansion(&mut self, text: &mut Text<'_>) -> String {
-        if text.takes("$((") {
-            let inner = text.until_closed('(', ')');
-            text.takes(")");
-            return unknown(&format!("(({inner}))"));
-        }
-        if text.takes("$(") {
-            let place = text.place();
-            let inner = text.until_closed('(', ')');
-            return self.printed_by(inner, &place);
-        }
-        if text.takes("`") {
-            let place = text.place();
-            let inner = text.until('`');
-            return self.printed_by(inner, &place);
-        }
-        if text.takes("${") {
-            let inner = text.until_closed('{', '}');
-            return self.parameter(inner);
-        }
-        text.skip(1);
-        let name = text.name();
-        if !name.is_empty() {
-            return self.variable(name);
-        }
-        match text.peek() {
-            Some(letter) if letter.is_ascii_digit() => {
-                text.skip(1);
-                self.argument(letter)
-            }
-            Some(letter @ ('#' | '?' | '$' | '!' | '-')) => {
-                text.skip(1);
-                unknown(&letter.to_string())
-            }
-            _ => "$".to_owned(),
-        }
-    }
-
-    fn argument(&self, number: char) -> String {
-        if self.function.is_some() {
-            return unknown(&number.to_string());
-        }
-        let index =
-            number.to_digit(10).and_then(|number| usize::try_from(number).ok()?.checked_sub(1));
-        index
-            .and_then(|index| self.arguments.get(index))
-            .map_or_else(String::new, |(text, _)| text.clone())
-    }
-
-    fn variable(&mut self, name: &str) -> String {
-        self.recorder.variable(name);
-        match self.known.get(name) {
-            Some(value) => value.clone(),
-            None if self.image_sets => unknown(name),
-            None => String::new(),
-        }
-    }
-
-    /// `${NAME}`, and the forms with a default; of any other form only the running container knows
-    /// the value.
-    fn parameter(&mut self, inner: &str) -> String {
-        let end = inner
-            .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
-            .unwrap_or(inner.len());
-        let (name, form) = inner.split_at(end);
-        let value = match name.chars().next() {
-            Some(digit) if digit.is_ascii_digit() => self.argument(digit),
-            Some(_) => self.variable(name),
-            None => return unknown(&format!("{{{inner}}}")),
-        };
-        let (operator, operand) = form.split_at(
-            form.find(|letter| !matches!(letter, ':' | '-' | '=' | '+' | '?'))
-                .unwrap_or(form.len()),
-        );
-        match operator {
-            "" if form.is_empty() => value,
-            ":-" | "-" | ":=" | "=" if value.is_empty() => self.filled(operand),
-            ":-" | "-" | ":=" | "=" | ":?" | "?" => value,
-            ":+" | "+" if value.is_empty() => value,
-            ":+" | "+" if !is_open(&value) => self.filled(operand),
-            _ => unknown(&format!("{{{inner}}}")),
-        }
-    }
-
-    /// A text with its variables filled in, as between double quotes.
-    fn filled(&mut self, text: &str) -> String {
-        let Some(outer) = self.enter(text, None) else { return unknown("…") };
-        let mut text = Text::new(text, &Place::default());
-        let mut filled = String::new();
-        while let Some(letter) = self.peek(&text) {
-            match letter {
-                '\\' if text.takes("\\$") => filled.push('$'),
-                '$' | '`' => {
-                    filled.extend(
-                        Some(self.expansion(&mut text))
-                            .filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok()),
-                    );
-                }
-                _ => filled.push(text.take()),
-            }
-        }
-        self.guard = outer;
-        filled
-    }
-
-    /// What a script prints.
-    fn printed_by(&mut self, script: &str, place: &Place) -> String {
-        self.printed.push(Parts::new());
-        let arguments = self.arguments.clone();
-        self.script(
-            script,
-            &Place { line: place.line.saturating_sub(1), ..place.clone() },
-            arguments,
-        );
-        let printed = self.printed.pop().unwrap_or_default();
-        let text: String = printed.into_iter().map(|(text, _)| text).collect();
-        if is_open(&text) || text.is_empty() {
-            unknown(&format!("({script})"))
-        } else {
-            text.trim_end_matches('\n').to_owned()
-        }
-    }
-
-    /// `< file`, `> file`, and a text that stands below the command.
-    fn redirection(&mut self, text: &mut Text<'_>, command: &mut Pending) {
-        // `2> file`: errors are no output.
-        let descriptor = text.before().filter(char::is_ascii_digit);
-        let descriptor = descriptor.filter(|digit| {
-            command.words.last().is_some_and(|(word, _)| *word == digit.to_string())
-        });
-        if descriptor.is_some() {
-            command.words.pop();
-            command.spans.pop();
-        }
-        let is_error = descriptor.is_some_and(|number| number != '1');
-        if text.takes("<<<") {
-            let mut words = Vec::new();
-            text.skip_blanks();
-            self.word(text, &mut words);
+        if cursor.takes("<<<") {
+            let words = self.read_operand(cursor);
             command.input = words.into_iter().map(|(word, place)| (word + "\n", place)).collect();
-        } else if text.takes("<<") {
-            let document = text.document();
+        } else if cursor.takes("<<") {
+            let document = cursor.document();
             let content =
                 if document.is_plain { document.content } else { self.filled(&document.content) };
             command.input = vec![(content, document.above)];
-        } else if text.takes("<") {
-            let mut words = Vec::new();
-            text.skip_blanks();
-            self.word(text, &mut words);
+        } else if cursor.takes("<") {
+            let words = self.read_operand(cursor);
             command.input = words.first().and_then(|(path, _)| self.open(path)).unwrap_or_default();
         } else {
-            text.skip(1);
-            self.output(text, command, is_error);
+            cursor.skip(1);
+            let file = self.read_output_file(cursor);
+            let is_standard_output = descriptor.is_none_or(|digit| digit == '1');
+            if is_standard_output && file.is_some() {
+                command.output = file;
+            }
         }
     }
 
-    fn output(&mut self, text: &mut Text<'_>, command: &mut Pending, is_error: bool) {
-        let appends = text.takes(">");
-        text.takes("|");
-        let is_descriptor = text.takes("&");
-        text.skip_blanks();
+    /// Reads the rest of a redirection after its first `>`. Returns `None` if it names no file, as
+    /// in `>&2`.
+    fn read_output_file(&mut self, cursor: &mut Text<'_>) -> Option<OutputFile> {
+        let appends = cursor.takes(">");
+        cursor.takes("|");
+        let is_descriptor = cursor.takes("&");
+        let (path, _) = self.read_operand(cursor).pop()?;
+        if is_descriptor { None } else { Some(OutputFile { path, appends }) }
+    }
+
+    /// Reads the word after a redirection operator.
+    fn read_operand(&mut self, cursor: &mut Text<'_>) -> Vec<Word> {
         let mut words = Vec::new();
-        self.word(text, &mut words);
-        if let Some((path, _)) = words.pop().filter(|_| !is_error && !is_descriptor) {
-            command.output = Some((path, appends));
-        }
+        cursor.skip_blanks();
+        self.read_word(cursor, &mut words);
+        words
     }
 
-    /// A command is complete; `pipes` where the next one reads what it prints. Returns the server
-    /// that it starts, and its spans.
-    fn end(&mut self, command: &mut Pending, pipes: bool) -> Option<(Runs, Vec<Range<usize>>)> {
-        let Pending { words, spans, input, output, background, parent } = std::mem::take(command);
-        if let Some((path, _)) = output.as_ref().filter(|_| words.is_empty()) {
-            // A redirection alone empties its file.
-            self.recorder.command(
-                &[(":".to_owned(), Place::default())],
-                &[],
-                self.directory.as_ref(),
-            );
-            self.recorder.end(false, Some(path));
+    /// Applies the effects of a complete command, and resets `command` for the next one. Returns
+    /// the server that it starts, if any.
+    fn finish_command(&mut self, command: &mut PendingCommand) -> Option<ServerSpans> {
+        let PendingCommand { words, spans, input, output, is_in_background, is_piped, parent } =
+            std::mem::take(command);
+        let output_path = output.as_ref().map(|file| file.path.as_str());
+
+        if words.is_empty() && output_path.is_some() {
+            // A redirection alone empties its file, as `: > file` does.
+            let no_op = [(":".to_owned(), Place::default())];
+            self.recorder.command(&no_op, &[], self.directory.as_ref());
+            self.recorder.end(false, output_path);
         }
-        let (_, place) = words.first().cloned().filter(|_| self.affords(&words))?;
-        let (is_read, known_servers) = (pipes || output.is_some(), self.servers.len());
-        let forks = pipes || background || !stays_in_process(&words);
-        let mut printed = self.run(words, input, background);
-        self.recorder.end(pipes, output.as_ref().map(|(path, _)| path.as_str()));
+        let (_, place) = words.first().cloned()?;
+        if !self.affords(&words) {
+            return None;
+        }
+
+        let first_new_server = self.servers.len();
+        let forks = is_piped || is_in_background || !stays_in_process(&words);
+        let mut printed = self.run(words, input, is_in_background);
+        self.recorder.end(is_piped, output_path);
         if forks {
-            self.servers[known_servers..]
-                .iter_mut()
-                .for_each(|server| server.parent = server.parent.max(parent));
+            for server in &mut self.servers[first_new_server..] {
+                server.parent = server.parent.max(parent);
+            }
         }
-        if is_read && printed.is_empty() {
+
+        let is_output_used = is_piped || output.is_some();
+        if is_output_used && printed.is_empty() {
             printed = vec![(unknown("(…)") + "\n", place)];
         }
-        match output {
-            Some((path, appends)) => self.disk.write(&path, printed, appends),
-            None if pipes => command.input = printed,
-            None => self.printed.last_mut().into_iter().for_each(|all| all.extend(printed.clone())),
+        if let Some(file) = output {
+            self.disk.write(&file.path, printed, file.appends);
+        } else if is_piped {
+            command.input = printed;
+        } else if let Some(group_output) = self.printed.last_mut() {
+            group_output.extend(printed);
         }
-        self.servers.get(known_servers).map(|server| (server.runs, spans))
+
+        let server = self.servers.get(first_new_server)?;
+        Some(ServerSpans { runs: server.runs, spans })
     }
 }
 
-/// Name and value of `NAME=value` or `NAME+=value`.
+/// Whether this character ends a word, unless it is quoted.
+fn ends_word(letter: char) -> bool {
+    matches!(letter, ' ' | '\t' | '\r' | '\n' | ';' | '&' | '|' | '<' | '>' | '(' | ')')
+}
+
+/// Splits `NAME=value` or `NAME+=value` at the `=`. Returns `None` for any other word.
 fn assigned(word: &str) -> Option<(&str, &str)> {
     word.split_once('=').filter(|(name, _)| is_name(name.strip_suffix('+').unwrap_or(name)))
 }

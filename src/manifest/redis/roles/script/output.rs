@@ -1,4 +1,5 @@
-//! What the usual commands of start scripts print, and the files that they write.
+//! Models the output of the usual text commands in start scripts, such as `echo`, `cat` and `sed`,
+//! and the files that they write. Scripts often build the Redis configuration with them.
 
 use super::{CLOSE, OPEN, Parts, Reader, Word, unknown};
 use crate::manifest::{
@@ -6,7 +7,13 @@ use crate::manifest::{
     object::guard::{Cost, Guard},
 };
 
-/// Whether a command of this name prints what follows from its words, its input and its files.
+/// A word in a `sed` pattern must have this length to decide which lines may match.
+const MIN_KEYWORD_LENGTH: usize = 4;
+
+/// Stands in for `\&` while each other `&` of a replacement is expanded.
+const ESCAPED_AMPERSAND: &str = "\u{3}";
+
+/// Whether the result of this program follows from its arguments, its input and its files.
 pub(super) fn prints(name: &str) -> bool {
     matches!(
         name,
@@ -15,44 +22,47 @@ pub(super) fn prints(name: &str) -> bool {
 }
 
 impl Reader<'_> {
+    /// Applies the effects of a text command, and returns its output. `line_above` is the location
+    /// of the line above the command.
     pub(super) fn prints(
         &mut self,
         name: &str,
         words: &[Word],
         input: Parts,
-        above: &Place,
+        line_above: &Place,
     ) -> Parts {
-        let words: Vec<&str> = words.iter().skip(1).map(|(word, _)| word.as_str()).collect();
-        let plain: Vec<&str> =
-            words.iter().copied().filter(|word| !word.starts_with('-')).collect();
+        let arguments: Vec<&str> = words.iter().skip(1).map(|(word, _)| word.as_str()).collect();
+        let paths: Vec<&str> =
+            arguments.iter().copied().filter(|word| !word.starts_with('-')).collect();
+
         match name {
-            // Scripts call such a function for chosen pods only.
-            "echo"
-                if self.function.is_some()
-                    && ["replica-priority ", "slave-priority "]
-                        .iter()
-                        .any(|name| echoed(&words).starts_with(name)) =>
-            {
-                vec![(format!("replica-priority {}\n", unknown("(…)")), above.clone())]
+            "echo" => {
+                let mut text = echo_output(&arguments);
+                // Scripts call a function that sets the priority for chosen pods only.
+                if self.function.is_some() && sets_replica_priority(&text) {
+                    text = format!("replica-priority {}\n", unknown("(…)"));
+                }
+                vec![(text, line_above.clone())]
             }
-            "echo" => vec![(echoed(&words), above.clone())],
-            "printf" => vec![(formatted(&words, &self.guard), above.clone())],
-            "cat" if !plain.is_empty() => self.contents(&plain, above),
+            "printf" => vec![(printf_output(&arguments, &self.guard), line_above.clone())],
+            "cat" if !paths.is_empty() => self.concatenate(&paths, line_above),
             "envsubst" => {
                 input.into_iter().map(|(text, place)| (self.filled(&text), place)).collect()
             }
-            "sed" => self.edited(&words, input, above),
+            "sed" => self.run_sed(&arguments, input, line_above),
             "tee" => {
-                for path in plain {
+                for path in paths {
                     if self.affords(&input) {
-                        self.disk.write(path, input.clone(), words.contains(&"-a"));
+                        self.disk.write(path, input.clone(), arguments.contains(&"-a"));
                     }
                 }
                 input
             }
             "cp" | "mv" | "install" => {
-                if let Some((target, sources)) = plain.split_last() {
-                    sources.iter().for_each(|source| self.disk.copy(source, target, &self.guard));
+                if let Some((target, sources)) = paths.split_last() {
+                    for source in sources {
+                        self.disk.copy(source, target, &self.guard);
+                    }
                 }
                 Parts::new()
             }
@@ -60,83 +70,145 @@ impl Reader<'_> {
         }
     }
 
-    fn contents(&self, paths: &[&str], above: &Place) -> Parts {
-        let content = |path: &&str| {
-            self.open(path)
-                .unwrap_or_else(|| vec![(unknown(&format!("(cat {path})")) + "\n", above.clone())])
-        };
-        paths.iter().flat_map(content).collect()
+    /// Returns the contents of these files. A file that cannot be read gives one unresolved line.
+    fn concatenate(&self, paths: &[&str], line_above: &Place) -> Parts {
+        let mut contents = Parts::new();
+        for path in paths {
+            match self.open(path) {
+                Some(parts) => contents.extend(parts),
+                None => {
+                    let line = unknown(&format!("(cat {path})")) + "\n";
+                    contents.push((line, line_above.clone()));
+                }
+            }
+        }
+        contents
     }
 
-    fn edited(&mut self, words: &[&str], input: Parts, above: &Place) -> Parts {
-        let in_place = words.iter().any(|word| word.starts_with("-i") || *word == "--in-place");
-        let is_edit = |index: &usize| {
-            index
-                .checked_sub(1)
-                .is_some_and(|before| matches!(words[before], "-e" | "--expression"))
-        };
-        let mut edits: Vec<usize> = (0..words.len()).filter(is_edit).collect();
-        if edits.is_empty() {
-            edits.extend(words.iter().position(|word| !word.starts_with('-')));
-        }
-        let paths = words
-            .iter()
-            .enumerate()
-            .filter(|(index, word)| !word.starts_with('-') && !edits.contains(index));
-        let paths: Vec<&str> = paths.map(|(_, path)| *path).collect();
-        let guard = self.guard.clone();
-        let edit = |parts: Parts| -> Parts {
-            let one = |(text, place): (String, Place)| match edits.iter().try_fold(
-                text.clone(),
-                |text, edit| {
-                    replaced(&text, words[*edit], &guard)
-                        .or_else(|| with_unknown_lines(&text, words[*edit]))
-                },
-            ) {
-                Some(edited) => vec![(edited, place)],
-                // Of any other edit only the running container knows what comes of it; the last
-                // word of a configuration counts.
-                None => vec![(text, place.clone()), (unknown("(sed …)") + "\n", place)],
-            };
-            parts.into_iter().flat_map(one).collect()
-        };
-        if in_place {
+    fn run_sed(&mut self, arguments: &[&str], input: Parts, line_above: &Place) -> Parts {
+        let SedArguments { expressions, paths, is_in_place } = SedArguments::parse(arguments);
+
+        if is_in_place {
             for path in paths {
                 if let Some(parts) = self.open(path) {
-                    self.disk.write(path, edit(parts), false);
+                    let edited = edit_parts(parts, &expressions, &self.guard);
+                    self.disk.write(path, edited, false);
                 }
             }
             return Parts::new();
         }
-        edit(if paths.is_empty() { input } else { self.contents(&paths, above) })
+
+        let parts = if paths.is_empty() { input } else { self.concatenate(&paths, line_above) };
+        edit_parts(parts, &expressions, &self.guard)
     }
 }
 
-/// The pattern and the replacement of `s/pattern/replacement/flags`.
-fn substitution(edit: &str) -> Option<[String; 2]> {
-    let mut letters = edit.strip_prefix('s')?.chars();
-    let mark = letters.next()?;
-    let (mut parts, mut is_unknown) = (vec![String::new()], false);
-    while let Some(letter) = letters.next() {
-        is_unknown = letter == OPEN || is_unknown && letter != CLOSE;
-        match letter {
-            _ if is_unknown => parts.last_mut()?.push(letter),
-            _ if letter == mark => parts.push(String::new()),
-            '\\' => {
-                let next = letters.next()?;
-                parts.last_mut()?.extend((next != mark).then_some('\\').into_iter().chain([next]));
+fn sets_replica_priority(line: &str) -> bool {
+    line.starts_with("replica-priority ") || line.starts_with("slave-priority ")
+}
+
+struct SedArguments<'a> {
+    expressions: Vec<&'a str>,
+    paths: Vec<&'a str>,
+    is_in_place: bool,
+}
+
+impl<'a> SedArguments<'a> {
+    fn parse(arguments: &[&'a str]) -> Self {
+        let mut expressions = Vec::new();
+        let mut paths = Vec::new();
+        let mut expects_expression = false;
+        for &word in arguments {
+            if expects_expression {
+                expressions.push(word);
+            } else if !word.starts_with('-') {
+                paths.push(word);
             }
-            _ => parts.last_mut()?.push(letter),
+            expects_expression = matches!(word, "-e" | "--expression");
+        }
+
+        // Without `-e`, the first operand is the expression.
+        if expressions.is_empty() && !paths.is_empty() {
+            expressions.push(paths.remove(0));
+        }
+
+        let is_in_place =
+            arguments.iter().any(|word| word.starts_with("-i") || *word == "--in-place");
+        Self { expressions, paths, is_in_place }
+    }
+}
+
+/// Applies `sed` expressions to each part.
+fn edit_parts(parts: Parts, expressions: &[&str], guard: &Guard) -> Parts {
+    let mut edited_parts = Parts::new();
+    for (text, place) in parts {
+        if let Some(edited) = edit_text(&text, expressions, guard) {
+            edited_parts.push((edited, place));
+        } else {
+            // Only the running container knows the result. An unresolved line at the end says so,
+            // because in a Redis configuration the last line for a setting counts.
+            edited_parts.push((text, place.clone()));
+            edited_parts.push((unknown("(sed …)") + "\n", place));
         }
     }
-    let [from, to, _]: [String; 3] = parts.try_into().ok()?;
-    Some([from, to])
+    edited_parts
 }
 
-/// The one text that a pattern matches; `None` if it has a wildcard or an anchor. A dollar sign is
-/// an anchor only at the end.
-fn literal(pattern: &str) -> Option<String> {
-    let (mut text, mut letters) = (String::new(), pattern.chars());
+/// Returns `None` if one of the expressions may change the text in any way.
+fn edit_text(text: &str, expressions: &[&str], guard: &Guard) -> Option<String> {
+    let mut edited = text.to_owned();
+    for expression in expressions {
+        edited = substitute(&edited, expression, guard)
+            .or_else(|| with_unknown_lines(&edited, expression))?;
+    }
+    Some(edited)
+}
+
+/// The `sed` expression `s/pattern/replacement/flags`.
+struct SedSubstitution {
+    pattern: String,
+    replacement: String,
+}
+
+impl SedSubstitution {
+    /// Returns `None` for any other expression.
+    fn parse(expression: &str) -> Option<Self> {
+        let mut letters = expression.strip_prefix('s')?.chars();
+        let delimiter = letters.next()?;
+
+        let mut fields = vec![String::new()];
+        let mut is_unresolved = false;
+        while let Some(letter) = letters.next() {
+            if letter == OPEN || letter == CLOSE {
+                is_unresolved = letter == OPEN;
+            }
+
+            let field = fields.last_mut()?;
+            if is_unresolved {
+                field.push(letter);
+            } else if letter == delimiter {
+                fields.push(String::new());
+            } else if letter == '\\' {
+                let escaped = letters.next()?;
+                if escaped != delimiter {
+                    field.push('\\');
+                }
+                field.push(escaped);
+            } else {
+                field.push(letter);
+            }
+        }
+
+        let [pattern, replacement, _flags]: [String; 3] = fields.try_into().ok()?;
+        Some(Self { pattern, replacement })
+    }
+}
+
+/// Returns the only text that a pattern matches, or `None` if the pattern is empty or has a
+/// wildcard or an anchor. A dollar sign is an anchor only at the end.
+fn literal_match(pattern: &str) -> Option<String> {
+    let mut text = String::new();
+    let mut letters = pattern.chars();
     while let Some(letter) = letters.next() {
         text.push(match letter {
             '\\' => letters.next().filter(|next| "$.*[]/{}".contains(*next))?,
@@ -145,97 +217,144 @@ fn literal(pattern: &str) -> Option<String> {
             letter => letter,
         });
     }
-    Some(text).filter(|text| !text.is_empty())
+    if text.is_empty() { None } else { Some(text) }
 }
 
-/// What `s/text/another/` makes of a text, or `s/[letters]/\\&/g`, which puts backslashes before
-/// letters. `None` for all other edits.
-fn replaced(text: &str, edit: &str, guard: &Guard) -> Option<String> {
-    let [from, to] = substitution(edit).filter(|_| guard.check().is_ok())?;
-    if let Some(letters) =
-        from.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).filter(|_| to == "\\\\&")
+/// Applies `s/literal/replacement/`, or `s/[letters]/\\&/g`, which puts a backslash before each of
+/// the letters. Returns `None` for any other expression, and if the budget is exceeded.
+fn substitute(text: &str, expression: &str, guard: &Guard) -> Option<String> {
+    let SedSubstitution { pattern, replacement } = SedSubstitution::parse(expression)?;
+    guard.check().ok()?;
+
+    let letter_class = pattern.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    if let Some(letters) = letter_class
+        && replacement == "\\\\&"
     {
         guard.spend(Cost::Text, text.len()).ok()?;
-        return Some(
-            text.chars()
-                .flat_map(|letter| {
-                    letters.contains(letter).then_some('\\').into_iter().chain([letter])
-                })
-                .collect(),
-        );
+        return Some(escape_letters(text, letters));
     }
-    let from = literal(&from)?;
-    guard.spend(Cost::Text, to.matches('&').count().saturating_mul(from.len())).ok()?;
-    let to =
-        to.replace("\\&", "\u{3}").replace('&', &from).replace('\u{3}', "&").replace("\\\\", "\\");
-    guard.spend(Cost::Text, text.matches(&from).count().saturating_mul(to.len())).ok()?;
-    Some(text.replace(&from, &to))
+
+    // In the replacement, `&` stands for the matched text.
+    let matched = literal_match(&pattern)?;
+    let ampersands = replacement.matches('&').count();
+    guard.spend(Cost::Text, ampersands.saturating_mul(matched.len())).ok()?;
+    let replacement = replacement
+        .replace("\\&", ESCAPED_AMPERSAND)
+        .replace('&', &matched)
+        .replace(ESCAPED_AMPERSAND, "&")
+        .replace("\\\\", "\\");
+
+    let occurrences = text.matches(&matched).count();
+    guard.spend(Cost::Text, occurrences.saturating_mul(replacement.len())).ok()?;
+    Some(text.replace(&matched, &replacement))
 }
 
-/// The text in which only the lines that a substitution may match have unknown values. `None` if it
-/// may match any line.
-fn with_unknown_lines(text: &str, edit: &str) -> Option<String> {
-    let [from, to] = substitution(edit)
-        .filter(|[from, to]| !from.contains(['|', OPEN]) && !to.contains("\\n"))?;
-    let is_of_word = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
-    let outside_classes = from.split('[').enumerate().filter_map(|(index, part)| {
-        if index == 0 { Some(part) } else { Some(part.rsplit_once(']')?.1) }
-    });
-    let needed = outside_classes
-        .flat_map(|part| part.split(|letter| !is_of_word(letter)))
-        .max_by_key(|word| word.len())
-        .filter(|word| word.len() > 3)?;
-    let edited = |line: &str| {
-        if !line.contains(needed) {
-            return format!("{line}\n");
+fn escape_letters(text: &str, letters: &str) -> String {
+    let mut escaped = String::new();
+    for letter in text.chars() {
+        if letters.contains(letter) {
+            escaped.push('\\');
         }
-        let name = [line.trim_start_matches(['#', ' ']), &to]
-            .into_iter()
-            .filter_map(|text| text.split(' ').next())
-            .find(|name| name.chars().all(is_of_word));
-        format!("{} {}\n", name.unwrap_or_default(), unknown("(sed …)"))
-    };
-    Some(text.lines().map(edited).collect())
+        escaped.push(letter);
+    }
+    escaped
 }
 
-/// What `echo` prints.
-fn echoed(words: &[&str]) -> String {
-    let options =
-        words.iter().take_while(|word| matches!(**word, "-n" | "-e" | "-ne" | "-en")).count();
-    let text = words[options..].join(" ");
-    let text = if words[..options].iter().any(|option| option.contains('e')) {
-        escaped(&text)
-    } else {
-        text
-    };
-    if words[..options].iter().any(|option| option.contains('n')) { text } else { text + "\n" }
+/// Returns the text with an unresolved value in each line that a substitution may match. Returns
+/// `None` if the expression may affect any line.
+fn with_unknown_lines(text: &str, expression: &str) -> Option<String> {
+    let SedSubstitution { pattern, replacement } = SedSubstitution::parse(expression)?;
+    if pattern.contains(['|', OPEN]) || replacement.contains("\\n") {
+        return None;
+    }
+    let keyword = required_keyword(&pattern)?;
+
+    let mut edited = String::new();
+    for line in text.lines() {
+        if line.contains(keyword) {
+            let uncommented = line.trim_start_matches(['#', ' ']);
+            let name = setting_name(uncommented).or_else(|| setting_name(&replacement));
+            edited.push_str(&format!("{} {}\n", name.unwrap_or_default(), unknown("(sed …)")));
+        } else {
+            edited.push_str(line);
+            edited.push('\n');
+        }
+    }
+    Some(edited)
 }
 
-/// What `printf` prints: its format repeatedly until no word is left.
-fn formatted(words: &[&str], guard: &Guard) -> String {
-    let Some((format, values)) = words.split_first() else { return String::new() };
+/// Returns the longest word of a pattern outside of `[…]`, which a matching line is assumed to
+/// contain. Returns `None` if that word is too short.
+fn required_keyword(pattern: &str) -> Option<&str> {
+    let mut parts = pattern.split('[');
+    let mut outside_classes = vec![parts.next()?];
+    for part in parts {
+        if let Some((_, after_class)) = part.rsplit_once(']') {
+            outside_classes.push(after_class);
+        }
+    }
+
+    outside_classes
+        .into_iter()
+        .flat_map(|part| part.split(|letter| !is_name_letter(letter)))
+        .max_by_key(|word| word.len())
+        .filter(|word| word.len() >= MIN_KEYWORD_LENGTH)
+}
+
+/// Returns the first word of a line, if it can be the name of a setting.
+fn setting_name(line: &str) -> Option<&str> {
+    line.split(' ').next().filter(|word| word.chars().all(is_name_letter))
+}
+
+fn is_name_letter(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || "-_".contains(letter)
+}
+
+fn echo_output(arguments: &[&str]) -> String {
+    let option_count =
+        arguments.iter().take_while(|word| matches!(**word, "-n" | "-e" | "-ne" | "-en")).count();
+    let (options, words) = arguments.split_at(option_count);
+
+    let mut text = words.join(" ");
+    if options.iter().any(|option| option.contains('e')) {
+        text = unescape(&text);
+    }
+    if !options.iter().any(|option| option.contains('n')) {
+        text.push('\n');
+    }
+    text
+}
+
+/// Returns the output of `printf`, which repeats its format until no value is left.
+fn printf_output(arguments: &[&str], guard: &Guard) -> String {
+    let Some((format, values)) = arguments.split_first() else { return String::new() };
     let mut values = values.iter();
+
     let mut printed = String::new();
     loop {
-        let before = values.len();
+        let values_before = values.len();
         let mut letters = format.chars();
         while let Some(letter) = letters.next() {
-            match (letter, if letter == '%' { letters.next() } else { None }) {
-                ('%', Some('%')) => printed.push('%'),
-                ('%', Some(_)) => printed.push_str(values.next().copied().unwrap_or_default()),
-                _ => printed.push(letter),
+            if letter != '%' {
+                printed.push(letter);
+                continue;
+            }
+            match letters.next() {
+                Some('%') | None => printed.push('%'),
+                Some(_) => printed.push_str(values.next().copied().unwrap_or_default()),
             }
         }
-        if values.len() == 0
-            || values.len() == before
-            || guard.spend(Cost::Text, format.len()).is_err()
-        {
-            return escaped(&printed);
+
+        // A format that takes no value is printed only once.
+        let is_done = values.len() == 0 || values.len() == values_before;
+        if is_done || guard.spend(Cost::Text, format.len()).is_err() {
+            return unescape(&printed);
         }
     }
 }
 
-fn escaped(text: &str) -> String {
+/// Turns `\n` and `\t` into a line break and a tab.
+fn unescape(text: &str) -> String {
     text.replace("\\n", "\n").replace("\\t", "\t")
 }
 
@@ -253,7 +372,7 @@ mod tests {
     #[case("s/a", None)]
     fn a_plain_replacement_is_read(#[case] edit: &str, #[case] expected: Option<&str>) {
         assert_eq!(
-            replaced("requirepass @PASSWORD@", edit, &Guard::default()).as_deref(),
+            substitute("requirepass @PASSWORD@", edit, &Guard::default()).as_deref(),
             expected
         );
     }
@@ -265,7 +384,7 @@ mod tests {
     fn an_edit_of_one_setting_leaves_the_others_known(#[case] edit: &str, #[case] expected: &str) {
         let text = "requirepass ${PW}\nmaxmemory 1gb\n";
         assert_eq!(
-            replaced(text, edit, &Guard::default())
+            substitute(text, edit, &Guard::default())
                 .or_else(|| with_unknown_lines(text, edit))
                 .as_deref(),
             Some(expected)
@@ -278,6 +397,6 @@ mod tests {
     #[case(&["x", "y"], "x")]
     #[case(&[], "")]
     fn a_format_is_repeated_until_no_word_is_left(#[case] words: &[&str], #[case] expected: &str) {
-        assert_eq!(formatted(words, &Guard::default()), expected);
+        assert_eq!(printf_output(words, &Guard::default()), expected);
     }
 }

@@ -1,5 +1,7 @@
-//! Lists the commands that the reader meets, and tells those with an effect from messages for the
-//! log.
+//! Records the commands that the script reader meets, and leaves out those that only log a message.
+//!
+//! `echo` is a log message if its output goes to the container's log. It has an effect if its
+//! output is captured: by a file, a variable or another command.
 
 use super::{Word, shown};
 use crate::{base::products, manifest::Place};
@@ -14,11 +16,11 @@ const PRINTERS: &[&str] = &["echo", "printf", "cat", "hostname", "date", "logger
 /// One command of a script. Its words may hold secrets.
 #[derive(Clone, Default)]
 pub(crate) struct Command {
-    /// The program and its arguments, with variables filled in. An unknown value begins with `$`.
-    /// An assignment is an `export`.
+    /// The program and its arguments, with variables expanded. An unknown value begins with `$`. An
+    /// assignment is recorded as an `export` command.
     pub(crate) words: Vec<String>,
     pub(crate) place: Place,
-    /// Its here-document, or what a pipe gives it.
+    /// Its standard input, from a here-document or a pipe.
     input: String,
     /// The file that its output is redirected to.
     pub(crate) output: Option<String>,
@@ -26,17 +28,17 @@ pub(crate) struct Command {
     pub(crate) directory: Option<String>,
     /// The variables that it reads.
     pub(crate) variables: Vec<String>,
-    /// It calls a script or a function whose commands are listed too.
+    /// Whether it calls a script or a function whose commands are recorded too.
     pub(crate) is_followed: bool,
     /// The innermost branch of an `if` or a `case` that it is in. Each branch of a script has its
     /// own number.
     pub(crate) branch: Option<usize>,
-    /// Its output goes to a file, a variable or another command.
+    /// Whether its output goes to a file, a variable or another command.
     is_captured: bool,
 }
 
 impl Command {
-    /// The name of its program, without the folder.
+    /// Returns the name of the program, without its folder.
     pub(crate) fn program(&self) -> &str {
         self.words.first().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
     }
@@ -45,7 +47,7 @@ impl Command {
         self.words.get(1..).unwrap_or_default()
     }
 
-    /// Whether one argument is this word, in any case.
+    /// Whether one argument is this word, ignoring case.
     pub(crate) fn has_argument(&self, word: &str) -> bool {
         self.arguments().iter().any(|argument| argument.eq_ignore_ascii_case(word))
     }
@@ -54,23 +56,23 @@ impl Command {
         products::is_redis_with(self.program(), "-cli")
     }
 
-    /// Its words and its input as lines, without comments.
+    /// Returns the command line and the input as lines, without comments.
     pub(crate) fn lines(&self) -> Vec<String> {
         let text = format!("{}\n{}", self.words.join(" "), self.input).replace("\\n", "\n");
         text.lines().filter(|line| !line.trim_start().starts_with('#')).map(str::to_owned).collect()
     }
 
-    /// Whether it is given these whole words, also within an argument such as the expression of
-    /// `sed`.
-    pub(crate) fn is_given(&self, phrase: &str) -> bool {
-        self.lines().iter().any(|line| has_words(line, phrase))
+    /// Whether the command line or the input has these whole words in a row. They may be within an
+    /// argument, such as the expression of `sed`.
+    pub(crate) fn is_given(&self, words: &str) -> bool {
+        self.lines().iter().any(|line| has_words(line, words))
     }
 
-    fn is_message(&self) -> bool {
-        !self.is_captured && (PRINTERS.contains(&self.program()) || self.copies_to_log())
+    fn is_log_message(&self) -> bool {
+        !self.is_captured && (PRINTERS.contains(&self.program()) || self.is_tee_to_log())
     }
 
-    fn copies_to_log(&self) -> bool {
+    fn is_tee_to_log(&self) -> bool {
         self.program() == "tee"
             && self.arguments().iter().all(|word| word.starts_with('-') || is_log(word))
     }
@@ -78,46 +80,55 @@ impl Command {
 
 fn is_log(path: &str) -> bool {
     path.ends_with(".log")
-        || ["/dev/std", "/dev/null", "/proc/"].iter().any(|log| path.starts_with(log))
+        || ["/dev/std", "/dev/null", "/proc/"].iter().any(|prefix| path.starts_with(prefix))
 }
 
-/// Whether a line has these whole words in a row. Case, punctuation and the dashes of an option do
-/// not count.
-pub(crate) fn has_words(line: &str, phrase: &str) -> bool {
-    let wanted: Vec<&str> = phrase.split(' ').collect();
-    let parts = line.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter));
-    let words: Vec<&str> =
-        parts.map(|word| word.trim_start_matches('-')).filter(|word| !word.is_empty()).collect();
+/// Whether a line has the whole words of `wanted` in a row. Case, punctuation and the dashes of an
+/// option are ignored.
+pub(crate) fn has_words(line: &str, wanted: &str) -> bool {
+    let wanted: Vec<&str> = wanted.split(' ').collect();
+    let words: Vec<&str> = line
+        .split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter))
+        .map(|word| word.trim_start_matches('-'))
+        .filter(|word| !word.is_empty())
+        .collect();
     words
         .windows(wanted.len())
         .any(|row| row.iter().zip(&wanted).all(|(word, other)| word.eq_ignore_ascii_case(other)))
 }
 
-/// The command that is being read.
+/// The command that is being read. Its indices refer to the recorder's list of commands.
 #[derive(Default)]
-pub(super) struct Current {
+pub(super) struct CurrentCommand {
     /// The index of the first command that it includes: of a `$(…)` in its words, or of the block
     /// that it closes.
-    first: usize,
+    first_included: usize,
     /// Its own index, once its words are read.
     index: Option<usize>,
     variables: Vec<String>,
 }
 
-/// The default one lists nothing.
+/// A `{`, `if`, `case` or loop that is not closed yet.
+struct OpenBlock {
+    first_command: usize,
+    /// The function whose body the block is, if any.
+    function: Option<String>,
+}
+
+/// Collects commands while a script is read. It records none until it is switched on.
 #[derive(Default)]
 pub(super) struct Recorder {
     pub(super) is_on: bool,
-    /// The next words are a pattern of `case`.
+    /// Whether the next words are a pattern of `case`.
     pub(super) is_in_pattern: bool,
     /// The function whose body is the next block.
     pub(super) next_function: Option<String>,
     commands: Vec<Command>,
-    current: Current,
-    /// The first command of each open block, and the function whose body it is.
-    blocks: Vec<(usize, Option<String>)>,
+    current: CurrentCommand,
+    blocks: Vec<OpenBlock>,
+    /// The indices of the commands in each function's body.
     functions: BTreeMap<String, Range<usize>>,
-    /// The first command of each open branch.
+    /// The index of the first command of each open branch.
     branches: Vec<usize>,
 }
 
@@ -126,42 +137,70 @@ impl Recorder {
         !self.blocks.is_empty()
     }
 
-    /// Opens or closes a block if the word does so.
+    /// Opens and closes the branches and blocks that this leading word of a command delimits.
     pub(super) fn keyword(&mut self, word: &str) {
+        self.track_branches(word);
+        self.track_blocks(word);
+    }
+
+    fn track_branches(&mut self, word: &str) {
         if self.is_in_pattern || matches!(word, "elif" | "else" | "fi" | "esac") {
             self.branches.pop();
         }
+
         let is_pattern = self.is_in_pattern && word != "esac";
         if is_pattern || matches!(word, "then" | "else" | "case") {
             self.branches.push(self.commands.len());
         }
+
         if matches!(word, "case" | "esac") {
             self.is_in_pattern = word == "case";
         }
-        if matches!(word, "{" | "if" | "for" | "while" | "until" | "case") {
-            self.blocks.push((self.commands.len(), self.next_function.take()));
-        } else if matches!(word, "}" | "fi" | "done" | "esac")
-            && let Some((first, function)) = self.blocks.pop()
-        {
-            self.current.first = first;
-            self.functions.extend(function.map(|name| (name, first..self.commands.len())));
+    }
+
+    fn track_blocks(&mut self, word: &str) {
+        match word {
+            "{" | "if" | "for" | "while" | "until" | "case" => {
+                let function = self.next_function.take();
+                self.blocks.push(OpenBlock { first_command: self.commands.len(), function });
+            }
+            "}" | "fi" | "done" | "esac" => {
+                let Some(block) = self.blocks.pop() else { return };
+                self.current.first_included = block.first_command;
+                if let Some(name) = block.function {
+                    self.functions.insert(name, block.first_command..self.commands.len());
+                }
+            }
+            _ => {}
         }
     }
 
+    /// Records that the current command reads this variable.
     pub(super) fn variable(&mut self, name: &str) {
         if self.is_on {
             self.current.variables.push(name.to_owned());
         }
     }
 
+    /// Records an assignment as an `export` command with these arguments.
     pub(super) fn assignment(&mut self, words: &[Word]) {
-        if let Some((_, place)) = words.first().filter(|_| self.is_on) {
-            self.command(&[&[("export".to_owned(), place.clone())], words].concat(), &[], None);
+        if !self.is_on {
+            return;
         }
+        let Some((_, place)) = words.first() else { return };
+
+        let mut export = vec![("export".to_owned(), place.clone())];
+        export.extend_from_slice(words);
+        self.command(&export, &[], None);
     }
 
+    /// Records the words of the current command.
     pub(super) fn command(&mut self, words: &[Word], input: &[Word], directory: Option<&Word>) {
-        let Some((first, place)) = words.first().filter(|_| self.is_on) else { return };
+        if !self.is_on {
+            return;
+        }
+        let Some((first_word, place)) = words.first() else { return };
+
         let mut command = Command {
             words: words.iter().map(|(word, _)| shown(word)).collect(),
             place: place.clone(),
@@ -171,23 +210,32 @@ impl Recorder {
             branch: self.branches.last().copied(),
             ..Command::default()
         };
+        // A pattern must not be taken for a program.
         if self.is_in_pattern {
             command.words.insert(0, "case".to_owned());
         }
-        if first == "function" {
+
+        // `function NAME {` is read as one command.
+        if first_word == "function" {
             self.next_function = command.arguments().first().cloned();
             self.keyword(command.arguments().get(1).map_or("", String::as_str));
         }
-        if command.copies_to_log()
-            && let Some(source) = self.commands.last_mut().filter(|source| source.output.is_none())
+
+        // In `echo … | tee x.log`, the pipe does not count as capturing the output.
+        if command.is_tee_to_log()
+            && let Some(previous) = self.commands.last_mut()
+            && previous.output.is_none()
         {
-            source.is_captured = false;
-            self.current.first = self.commands.len() - 1;
+            previous.is_captured = false;
+            self.current.first_included = self.commands.len() - 1;
         }
-        // A `$(…)` in a message is a part of that message.
-        if !command.is_message() && !matches!(command.program(), "fi" | "done" | "esac") {
-            self.capture(self.current.first..self.commands.len());
+
+        // A `$(…)` in a log message is a part of that message.
+        let closes_block = matches!(command.program(), "fi" | "done" | "esac");
+        if !command.is_log_message() && !closes_block {
+            self.mark_captured(self.current.first_included..self.commands.len());
         }
+
         self.current.index = Some(self.commands.len());
         self.commands.push(command);
     }
@@ -195,42 +243,66 @@ impl Recorder {
     /// Ends the current command, whose output goes to a pipe, to a file, or to neither.
     pub(super) fn end(&mut self, is_piped: bool, file: Option<&str>) {
         let file = file.filter(|path| !is_log(path));
-        let ended = std::mem::replace(
-            &mut self.current,
-            Current { first: self.commands.len(), ..Current::default() },
-        );
+        let ended = self.begin_next_command();
         if is_piped || file.is_some() {
-            self.capture(ended.first..self.commands.len());
+            self.mark_captured(ended.first_included..self.commands.len());
         }
-        if let Some(command) = ended.index.map(|index| &mut self.commands[index]) {
+
+        if let Some(index) = ended.index {
+            let command = &mut self.commands[index];
             command.output = file.map(shown);
             command.variables.extend(ended.variables);
         }
     }
 
-    /// Begins a script that the current command runs, or a `$(…)` in its words. [`Self::leave`]
-    /// takes the result.
-    pub(super) fn enter(&mut self) -> Current {
-        if let Some(caller) = self.current.index.map(|index| &mut self.commands[index]) {
+    /// Begins a script that the current command runs, or a `$(…)` in its words. Pass the result to
+    /// [`Self::leave`] at the end of that script.
+    pub(super) fn enter(&mut self) -> CurrentCommand {
+        if let Some(index) = self.current.index {
+            let caller = &mut self.commands[index];
             caller.is_followed = true;
             caller.words.truncate(1);
         }
-        std::mem::replace(
-            &mut self.current,
-            Current { first: self.commands.len(), ..Current::default() },
-        )
+        self.begin_next_command()
     }
 
-    pub(super) fn leave(&mut self, caller: Current) {
+    pub(super) fn leave(&mut self, caller: CurrentCommand) {
         self.current = caller;
     }
 
-    fn capture(&mut self, range: Range<usize>) {
-        self.commands[range].iter_mut().for_each(|command| command.is_captured = true);
+    /// Makes a new command the current one, and returns the previous one.
+    fn begin_next_command(&mut self) -> CurrentCommand {
+        let next =
+            CurrentCommand { first_included: self.commands.len(), ..CurrentCommand::default() };
+        std::mem::replace(&mut self.current, next)
     }
 
-    /// The commands without the messages.
+    fn mark_captured(&mut self, indices: Range<usize>) {
+        for command in &mut self.commands[indices] {
+            command.is_captured = true;
+        }
+    }
+
+    /// Returns the recorded commands, without log messages and calls of functions that only log.
     pub(super) fn finish(mut self) -> Vec<Command> {
+        self.follow_function_calls();
+
+        let mut logging_functions = BTreeSet::new();
+        for (name, body) in self.functions {
+            if self.commands[body].iter().all(Command::is_log_message) {
+                logging_functions.insert(name);
+            }
+        }
+
+        self.commands.retain(|command| {
+            !command.is_log_message() && !logging_functions.contains(command.program())
+        });
+        self.commands
+    }
+
+    /// Marks each call of a function as followed. If the output of a call is captured, so is that
+    /// of the commands in the function.
+    fn follow_function_calls(&mut self) {
         let mut captured_functions = BTreeSet::new();
         // Backwards, because a function is defined before its callers.
         for index in (0..self.commands.len()).rev() {
@@ -238,19 +310,8 @@ impl Recorder {
             let Some(body) = self.functions.get(call.program()).cloned() else { continue };
             call.is_followed = true;
             if call.is_captured && captured_functions.insert(call.program().to_owned()) {
-                self.capture(body);
+                self.mark_captured(body);
             }
         }
-        let only_prints =
-            |body: &Range<usize>| self.commands[body.clone()].iter().all(Command::is_message);
-        let loggers: BTreeSet<&str> = self
-            .functions
-            .iter()
-            .filter(|(_, body)| only_prints(body))
-            .map(|(name, _)| name.as_str())
-            .collect();
-        self.commands
-            .retain(|command| !command.is_message() && !loggers.contains(command.program()));
-        self.commands
     }
 }

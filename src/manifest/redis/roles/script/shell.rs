@@ -1,45 +1,44 @@
-//! Decides whether a shell stays the parent of a command, and so gets the container's signals in
-//! its place.
+//! Decides whether a shell stays the parent process of a command. If it does, the container's
+//! signals go to the shell and not to the command.
 
 use crate::manifest::ImageRef;
 
-/// What stands between a command and the container's signals. Of nested scripts, the greatest
-/// counts.
+/// The process that stands between a command and the container's signals. With nested scripts, the
+/// greatest value counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Parent {
+    /// The command gets the signals itself.
     None,
     Unknown,
     #[default]
     Shell,
 }
 
-/// What a shell does at the last command of its script.
+/// How a shell runs the last command of its script.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shell {
-    /// Debian's `sh`, and each shell that reads a file or has a trap.
+    /// It stays the parent. Debian's `sh` does, and so does every shell that reads a file or has a
+    /// trap.
     Stays,
-    /// It becomes that command unless a line break follows, as BusyBox does.
+    /// It replaces itself with the command unless a line break follows, as BusyBox does.
     Execs,
-    /// Its kind or its version decides.
+    /// It depends on the kind or the version of the shell, which the manifests do not show.
     Unknown,
 }
 
 impl Shell {
-    /// The shell of `PROGRAM -c SCRIPT` in an image.
+    /// Returns how `PROGRAM -c SCRIPT` behaves in an image.
     pub(super) fn of(program: &str, script: &str, image: Option<ImageRef>) -> Self {
-        // A digest alone does not show the distribution.
-        let known = image
-            .filter(|image| image.is_official() && (image.tag.is_some() || image.digest.is_none()));
-        let is_alpine = known.map(|image| image.tag.is_some_and(|tag| tag.contains("alpine")));
-        match (program, is_alpine) {
+        let is_single_command = !script.contains([';', '&', '|', '<', '>', '\n']);
+        match (program, image.and_then(is_alpine)) {
             ("ash" | "busybox", _) | ("sh", Some(true)) => Self::Execs,
             ("sh" | "dash", Some(false)) => Self::Stays,
-            ("bash", _) if !script.contains([';', '&', '|', '<', '>', '\n']) => Self::Execs,
+            ("bash", _) if is_single_command => Self::Execs,
             _ => Self::Unknown,
         }
     }
 
-    /// The parent of a command without `exec`. `rest` is the script after it.
+    /// Returns the parent of a command without `exec`. `rest` is the script after the command.
     pub(super) fn parent(self, rest: &str, is_in_block: bool) -> Parent {
         let is_last = rest.trim_start_matches([' ', '\t', ';', '\n']).is_empty();
         match self {
@@ -49,4 +48,14 @@ impl Shell {
             _ => Parent::Shell,
         }
     }
+}
+
+/// Whether an official image is based on Alpine. Returns `None` if its distribution is unknown.
+fn is_alpine(image: ImageRef) -> Option<bool> {
+    // A digest alone does not show the distribution.
+    let has_only_digest = image.tag.is_none() && image.digest.is_some();
+    if !image.is_official() || has_only_digest {
+        return None;
+    }
+    Some(image.tag.is_some_and(|tag| tag.contains("alpine")))
 }

@@ -1,60 +1,72 @@
-//! A script's text with the place at which it is read.
+//! A cursor over the text of a shell script. It tracks the line number, and skips the bodies of
+//! here-documents.
 
 use crate::manifest::Place;
 use std::ops::Range;
 
-/// Whether a variable may be called so.
+/// Whether a text is a valid name for a shell variable.
 pub(super) fn is_name(text: &str) -> bool {
     !text.is_empty()
         && !text.starts_with(|first: char| first.is_ascii_digit())
-        && text.chars().all(is_of_name)
+        && text.chars().all(is_name_letter)
 }
 
-fn is_of_name(letter: char) -> bool {
+fn is_name_letter(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }
 
-/// A text that stands below its command: `<<END`.
+/// A here-document: the lines below a command with `<<END`.
 pub(super) struct Document {
     pub(super) content: String,
-    /// The line above its first.
+    /// The location of the line above the content.
     pub(super) above: Place,
-    /// Nothing is filled in.
+    /// Whether the delimiter is quoted, so that variables are not expanded.
     pub(super) is_plain: bool,
 }
 
-pub(super) struct Text<'t> {
-    all: &'t str,
-    at: usize,
-    /// From 1.
+/// The start of a line in the script.
+#[derive(Clone, Copy)]
+struct LineStart {
+    offset: usize,
     line: u64,
-    above: Place,
-    /// Where reading goes on after this line, and that line's number: behind the documents that
-    /// belong to it.
-    next: Option<(usize, u64)>,
+}
+
+/// A script and the position up to which it has been read.
+pub(super) struct Text<'t> {
+    script: &'t str,
+    /// In bytes.
+    offset: usize,
+    /// The line within the script, counted from 1.
+    line: u64,
+    /// The location of the line above the script's first line.
+    origin: Place,
+    /// Where reading continues after the current line, if here-documents follow that line.
+    after_documents: Option<LineStart>,
 }
 
 impl<'t> Text<'t> {
-    pub(super) fn new(all: &'t str, above: &Place) -> Self {
-        Self { all, at: 0, line: 1, above: above.clone(), next: None }
+    pub(super) fn new(script: &'t str, line_above: &Place) -> Self {
+        Self { script, offset: 0, line: 1, origin: line_above.clone(), after_documents: None }
     }
 
+    /// Returns the text that has not been read yet.
     pub(super) fn rest(&self) -> &'t str {
-        &self.all[self.at..]
+        &self.script[self.offset..]
     }
 
+    /// Returns the location of the current line.
     pub(super) fn place(&self) -> Place {
-        Place { line: self.above.line + self.line, ..self.above.clone() }
+        Place { line: self.origin.line + self.line, ..self.origin.clone() }
     }
 
     pub(super) fn offset(&self) -> usize {
-        self.at
+        self.offset
     }
 
-    /// What was read since `start`, without a line continuation at its end; `None` if nothing else
-    /// was read.
+    /// Returns the range that was read since `start`, without a line continuation at its end.
+    /// Returns `None` if nothing else was read.
     pub(super) fn span_from(&self, start: usize) -> Option<Range<usize>> {
-        let word = self.all[start..self.at].trim_end_matches(['\\', '\n']);
+        let word = self.script[start..self.offset].trim_end_matches(['\\', '\n']);
         (!word.is_empty()).then_some(start..start + word.len())
     }
 
@@ -62,19 +74,20 @@ impl<'t> Text<'t> {
         self.rest().chars().next()
     }
 
-    /// The letter before the next one.
+    /// Returns the character before the cursor.
     pub(super) fn before(&self) -> Option<char> {
-        self.all[..self.at].chars().next_back()
+        self.script[..self.offset].chars().next_back()
     }
 
-    /// The next letter; at the end of the text a line's end.
+    /// Reads the next character. At the end of the text, it returns a line break.
     pub(super) fn take(&mut self) -> char {
         let letter = self.peek().unwrap_or('\n');
-        self.at = (self.at + letter.len_utf8()).min(self.all.len());
+        self.offset = (self.offset + letter.len_utf8()).min(self.script.len());
         if letter == '\n' {
             self.line += 1;
-            if let Some(next) = self.next.take() {
-                (self.at, self.line) = next;
+            if let Some(next) = self.after_documents.take() {
+                self.offset = next.offset;
+                self.line = next.line;
             }
         }
         letter
@@ -92,104 +105,128 @@ impl<'t> Text<'t> {
         }
     }
 
-    /// Up to the end of the line.
+    /// Skips to the next line break, which stays unread.
     pub(super) fn skip_line(&mut self) {
-        self.at += self.rest().find('\n').unwrap_or(self.rest().len());
+        self.offset += self.rest().find('\n').unwrap_or(self.rest().len());
     }
 
-    /// Whether the text goes on like this; then it is read.
-    pub(super) fn takes(&mut self, begin: &str) -> bool {
-        let begins = self.rest().starts_with(begin);
-        if begins {
-            self.skip(begin.chars().count());
+    /// Reads `prefix` if it is at the cursor, and returns whether it was.
+    pub(super) fn takes(&mut self, prefix: &str) -> bool {
+        let is_next = self.rest().starts_with(prefix);
+        if is_next {
+            self.skip(prefix.chars().count());
         }
-        begins
+        is_next
     }
 
-    /// The name of a variable, if one stands here.
+    /// Reads the name of a variable. Returns an empty text if none is at the cursor.
     pub(super) fn name(&mut self) -> &'t str {
         let rest = self.rest();
-        let end = rest.find(|letter| !is_of_name(letter)).unwrap_or(rest.len());
+        let end = rest.find(|letter| !is_name_letter(letter)).unwrap_or(rest.len());
         let name = if is_name(&rest[..end]) { &rest[..end] } else { "" };
-        self.at += name.len();
+        self.offset += name.len();
         name
     }
 
-    /// The name in `${NAME[@]}`, if that stands here.
+    /// Reads `${NAME[@]}` or `${NAME[*]}` and returns the name, or `None` if something else is at
+    /// the cursor.
     pub(super) fn list(&mut self) -> Option<&'t str> {
         let rest = self.rest().strip_prefix("${")?;
-        let (name, end) = rest.split_at(rest.find(|letter| !is_of_name(letter))?);
-        let is_list = is_name(name) && (end.starts_with("[@]}") || end.starts_with("[*]}"));
-        is_list.then(|| self.at += name.len() + "${[@]}".len()).map(|()| name)
+        let (name, after_name) = rest.split_at(rest.find(|letter| !is_name_letter(letter))?);
+        let selects_all_items = after_name.starts_with("[@]}") || after_name.starts_with("[*]}");
+        if !is_name(name) || !selects_all_items {
+            return None;
+        }
+
+        self.offset += name.len() + "${[@]}".len();
+        Some(name)
     }
 
-    /// What stands before this letter, which is read too.
-    pub(super) fn until(&mut self, end: char) -> &'t str {
+    /// Reads up to and including `delimiter`, and returns the text before it.
+    pub(super) fn until(&mut self, delimiter: char) -> &'t str {
         let rest = self.rest();
-        let length = rest.find(end).unwrap_or(rest.len());
-        self.pass(length, end)
+        let length = rest.find(delimiter).unwrap_or(rest.len());
+        self.take_delimited(length, delimiter)
     }
 
-    /// What stands before the bracket that closes; brackets in quotes do not count.
+    /// Reads up to and including the bracket that closes an already opened one, and returns the
+    /// text before it. Brackets in quotes and comments do not count.
     pub(super) fn until_closed(&mut self, open: char, close: char) -> &'t str {
         let rest = self.rest();
-        let (mut depth, mut quote) = (1_usize, None);
+        let starts_word = |offset: usize| rest[..offset].ends_with([' ', '\t', '\n']);
+
+        let mut depth = 1_usize;
+        let mut quote = None;
         let mut letters = rest.char_indices();
-        while let Some((at, letter)) = letters.next() {
+        while let Some((offset, letter)) = letters.next() {
             match quote {
-                _ if letter == '\\' && quote != Some('\'') => drop(letters.next()),
+                // Skip an escaped character.
+                _ if letter == '\\' && quote != Some('\'') => {
+                    letters.next();
+                }
                 Some(end) if letter == end => quote = None,
                 Some(_) => {}
                 None if matches!(letter, '"' | '\'') => quote = Some(letter),
-                None if letter == '#' && open == '(' && rest[..at].ends_with([' ', '\t', '\n']) => {
+                // Skip a comment.
+                None if letter == '#' && open == '(' && starts_word(offset) => {
                     letters.find(|(_, letter)| *letter == '\n');
                 }
                 None if letter == open => depth += 1,
                 None if letter == close => {
                     depth -= 1;
                     if depth == 0 {
-                        return self.pass(at, close);
+                        return self.take_delimited(offset, close);
                     }
                 }
                 None => {}
             }
         }
-        self.pass(rest.len(), close)
+        self.take_delimited(rest.len(), close)
     }
 
-    fn pass(&mut self, length: usize, end: char) -> &'t str {
-        let passed = &self.rest()[..length];
-        self.line += passed.matches('\n').count() as u64;
-        self.at = (self.at + length + end.len_utf8()).min(self.all.len());
-        passed
+    /// Reads and returns `length` bytes, and skips the delimiter after them.
+    fn take_delimited(&mut self, length: usize, delimiter: char) -> &'t str {
+        let taken = &self.rest()[..length];
+        self.line += taken.matches('\n').count() as u64;
+        self.offset = (self.offset + length + delimiter.len_utf8()).min(self.script.len());
+        taken
     }
 
-    /// The text below the line, whose end is named here.
+    /// Reads the delimiter after `<<`, and returns the here-document that it ends. The cursor stays
+    /// in the line of the command, and skips the document when it leaves that line.
     pub(super) fn document(&mut self) -> Document {
-        let strips = self.takes("-");
+        let strips_tabs = self.takes("-");
         self.skip_blanks();
         let rest = self.rest();
         let length = rest
             .find(|letter: char| letter.is_whitespace() || ";&|<>()".contains(letter))
             .unwrap_or(rest.len());
-        let named = &rest[..length];
-        self.at += length;
-        let end = named.replace(['"', '\'', '\\'], "");
-        let first = || {
-            (self.at + self.rest().find('\n').map_or(self.rest().len(), |at| at + 1), self.line + 1)
-        };
-        let (mut at, mut line) = self.next.unwrap_or_else(first);
-        let above = Place { line: self.above.line + line - 1, ..self.above.clone() };
+        let written_delimiter = &rest[..length];
+        self.offset += length;
+        let delimiter = written_delimiter.replace(['"', '\'', '\\'], "");
+
+        // A second here-document of the same line begins below the first.
+        let mut next = self.after_documents.unwrap_or_else(|| self.next_line());
+        let above = Place { line: self.origin.line + next.line - 1, ..self.origin.clone() };
+
         let mut content = String::new();
-        for text in self.all[at..].split_inclusive('\n') {
-            (at, line) = (at + text.len(), line + 1);
-            let text = if strips { text.trim_start_matches('\t') } else { text };
-            if text.trim_end_matches(['\r', '\n']) == end {
+        for line in self.script[next.offset..].split_inclusive('\n') {
+            next.offset += line.len();
+            next.line += 1;
+            let line = if strips_tabs { line.trim_start_matches('\t') } else { line };
+            if line.trim_end_matches(['\r', '\n']) == delimiter {
                 break;
             }
-            content.push_str(text);
+            content.push_str(line);
         }
-        self.next = Some((at, line));
-        Document { content, above, is_plain: named != end }
+
+        self.after_documents = Some(next);
+        Document { content, above, is_plain: written_delimiter != delimiter }
+    }
+
+    fn next_line(&self) -> LineStart {
+        let rest = self.rest();
+        let length = rest.find('\n').map_or(rest.len(), |line_break| line_break + 1);
+        LineStart { offset: self.offset + length, line: self.line + 1 }
     }
 }

@@ -1,0 +1,223 @@
+//! Reads the words of a script as a shell does: it removes quotes, and expands variables and
+//! command substitutions. A value that only the running container knows is marked as unresolved.
+
+use super::{Parts, Reader, Text, Word, assigned, ends_word, is_open, unknown};
+use crate::manifest::{Place, object::guard::Cost};
+
+impl Reader<'_> {
+    /// Reads one word of the script, and appends the words that it expands to. An empty variable
+    /// expands to none, and an array or an unquoted variable may expand to several.
+    pub(super) fn read_word(&mut self, cursor: &mut Text<'_>, words: &mut Vec<Word>) {
+        let place = cursor.place();
+        let mut word = String::new();
+        let mut quote = None;
+        let mut has_quotes = false;
+        let mut has_array = false;
+
+        while let Some(letter) = self.peek(cursor) {
+            match (quote, letter) {
+                (None, _) if ends_word(letter) => break,
+                (Some(open), close) if open == close => {
+                    cursor.skip(1);
+                    quote = None;
+                }
+                (None, '"' | '\'') => {
+                    cursor.skip(1);
+                    quote = Some(letter);
+                    has_quotes = true;
+                }
+                (Some('\''), _) => word.push(cursor.take()),
+                (_, '\\') => read_escape(cursor, quote.is_some(), &mut word),
+                (_, '$') if let Some(items) = self.expand_array(cursor) => {
+                    words.extend(items);
+                    has_array = true;
+                }
+                (_, '$' | '`') => {
+                    let value = self.expand(cursor);
+                    if self.guard.spend(Cost::Text, value.len()).is_err() {
+                        word = unknown("…");
+                    } else if quote.is_some() || is_open(&value) || assigned(&word).is_some() {
+                        word.push_str(&value);
+                    } else {
+                        // The shell splits any other value at whitespace.
+                        let mut parts = value.split_whitespace();
+                        word.push_str(parts.next().unwrap_or_default());
+                        for part in parts {
+                            words.push((word, place.clone()));
+                            word = part.to_owned();
+                        }
+                    }
+                }
+                _ => word.push(cursor.take()),
+            }
+        }
+
+        // `""` is an empty word, but `"$@"` adds no word of its own.
+        let may_be_empty = has_quotes && !has_array;
+        if may_be_empty || !word.is_empty() {
+            words.push((word, place));
+        }
+    }
+
+    /// Reads `$@`, `$*` or `${NAME[@]}` and returns its items, or no items if they exceed the
+    /// budget. Returns `None` if something else is at the cursor.
+    fn expand_array(&self, cursor: &mut Text<'_>) -> Option<Vec<Word>> {
+        let items = if cursor.takes("$@") || cursor.takes("$*") || cursor.takes("${@}") {
+            Some(&self.arguments)
+        } else {
+            self.arrays.get(cursor.list()?)
+        };
+        match items {
+            Some(items) if self.affords(items) => Some(items.clone()),
+            _ => Some(Vec::new()),
+        }
+    }
+
+    /// Reads a `$…` or a command in backquotes, and returns its value.
+    fn expand(&mut self, cursor: &mut Text<'_>) -> String {
+        if cursor.takes("$((") {
+            let inner = cursor.until_closed('(', ')');
+            cursor.takes(")");
+            return unknown(&format!("(({inner}))"));
+        }
+        if cursor.takes("$(") {
+            let place = cursor.place();
+            let inner = cursor.until_closed('(', ')');
+            return self.command_substitution(inner, &place);
+        }
+        if cursor.takes("`") {
+            let place = cursor.place();
+            let inner = cursor.until('`');
+            return self.command_substitution(inner, &place);
+        }
+        if cursor.takes("${") {
+            let inner = cursor.until_closed('{', '}');
+            return self.expand_braces(inner);
+        }
+
+        cursor.skip(1);
+        let name = cursor.name();
+        if !name.is_empty() {
+            return self.variable(name);
+        }
+        match cursor.peek() {
+            Some(digit) if digit.is_ascii_digit() => {
+                cursor.skip(1);
+                self.positional_parameter(digit)
+            }
+            Some(special @ ('#' | '?' | '$' | '!' | '-')) => {
+                cursor.skip(1);
+                unknown(&special.to_string())
+            }
+            _ => "$".to_owned(),
+        }
+    }
+
+    /// Returns the value of `$1` to `$9`. It is empty for `$0` and for a missing argument, and
+    /// unresolved inside a function.
+    fn positional_parameter(&self, digit: char) -> String {
+        if self.function.is_some() {
+            return unknown(&digit.to_string());
+        }
+
+        let number = digit.to_digit(10).and_then(|number| usize::try_from(number).ok());
+        let index = number.and_then(|number| number.checked_sub(1));
+        match index.and_then(|index| self.arguments.get(index)) {
+            Some((argument, _)) => argument.clone(),
+            None => String::new(),
+        }
+    }
+
+    /// Returns the value of a variable, and records that the current command reads it.
+    pub(super) fn variable(&mut self, name: &str) -> String {
+        self.recorder.variable(name);
+        match self.known.get(name) {
+            Some(value) => value.clone(),
+            None if self.image_sets => unknown(name),
+            None => String::new(),
+        }
+    }
+
+    /// Expands the inside of `${NAME}`, or of a form with a default such as `${NAME:-word}`. Any
+    /// other form is unresolved.
+    fn expand_braces(&mut self, inner: &str) -> String {
+        let name_length = inner
+            .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+            .unwrap_or(inner.len());
+        let (name, modifier) = inner.split_at(name_length);
+        let value = match name.chars().next() {
+            Some(digit) if digit.is_ascii_digit() => self.positional_parameter(digit),
+            Some(_) => self.variable(name),
+            None => return unknown(&format!("{{{inner}}}")),
+        };
+
+        let operand = modifier.trim_start_matches([':', '-', '=', '+', '?']);
+        let operator = &modifier[..modifier.len() - operand.len()];
+        match operator {
+            "" if modifier.is_empty() => value,
+            ":-" | "-" | ":=" | "=" if value.is_empty() => self.filled(operand),
+            ":-" | "-" | ":=" | "=" | ":?" | "?" => value,
+            ":+" | "+" if value.is_empty() => value,
+            ":+" | "+" if !is_open(&value) => self.filled(operand),
+            _ => unknown(&format!("{{{inner}}}")),
+        }
+    }
+
+    /// Expands the variables and command substitutions in a text, as between double quotes.
+    pub(super) fn filled(&mut self, text: &str) -> String {
+        let Some(outer_guard) = self.enter(text, None) else { return unknown("…") };
+
+        let mut cursor = Text::new(text, &Place::default());
+        let mut expanded = String::new();
+        while let Some(letter) = self.peek(&cursor) {
+            match letter {
+                '\\' if cursor.takes("\\$") => expanded.push('$'),
+                '$' | '`' => {
+                    let value = self.expand(&mut cursor);
+                    if self.guard.spend(Cost::Text, value.len()).is_ok() {
+                        expanded.push_str(&value);
+                    }
+                }
+                _ => expanded.push(cursor.take()),
+            }
+        }
+
+        self.guard = outer_guard;
+        expanded
+    }
+
+    /// Returns the output of the script in `$(…)`. The whole value is unresolved if a part of the
+    /// output is, or if no output is known.
+    fn command_substitution(&mut self, script: &str, place: &Place) -> String {
+        let line_above = Place { line: place.line.saturating_sub(1), ..place.clone() };
+        let arguments = self.arguments.clone();
+
+        self.printed.push(Parts::new());
+        self.script(script, &line_above, arguments);
+        let parts = self.printed.pop().unwrap_or_default();
+
+        let output: String = parts.into_iter().map(|(text, _)| text).collect();
+        if is_open(&output) || output.is_empty() {
+            unknown(&format!("({script})"))
+        } else {
+            output.trim_end_matches('\n').to_owned()
+        }
+    }
+}
+
+/// Reads a backslash and the character after it, and appends their meaning to the word.
+fn read_escape(cursor: &mut Text<'_>, is_quoted: bool, word: &mut String) {
+    cursor.skip(1);
+    match cursor.peek() {
+        // A line continuation.
+        Some('\n') => cursor.skip(1),
+        Some(next) => {
+            // In double quotes, a backslash escapes only these characters.
+            if is_quoted && !matches!(next, '$' | '`' | '"' | '\\') {
+                word.push('\\');
+            }
+            word.push(cursor.take());
+        }
+        None => {}
+    }
+}
